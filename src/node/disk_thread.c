@@ -430,7 +430,7 @@ static enum err run_upkeep_part(struct node_disk_batch *batch, struct why *why)
     enum err err = store_sync_promises(batch->node->store, /* is_last */ false, why);
     FAILPOINT("promise.synced");
     if (err == OK)
-        err = space_measure(batch->node, &batch->space, why);
+        err = space_measure(batch->node, batch->planned_bytes, &batch->space, why);
     if (err != OK)
         return err;
 

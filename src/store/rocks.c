@@ -319,6 +319,8 @@ static enum err rocks_write(struct engine *engine, struct engine_batch *batch, b
     disable_perf_counters_once();
 
     mutex_lock(&rocks->write_lock);
+    if (atomic_load(&rocks->wal.flushes) > 0)
+        rocks_wal_follow_flush(rocks);
     if (!atomic_load(&rocks->has_failed_write))
         write_next_batch(rocks, writebatch_of(batch), sync);
     enum err err = check_no_failed_write(rocks, why); /* the error of this write, or of an earlier one */
@@ -668,10 +670,18 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
      * Skip the FAILPOINT in the scratch database of the self-test, because the tests aim at the real database. */
     if (!rocks->is_scratch)
         FAILPOINT("store.flush");
+    atomic_fetch_add(&rocks->wal.flushes, 1);
     err = flush_column_family(rocks, ROCKS_DELETE_LOG, wait, why);
     if (!rocks->is_scratch)
         FAILPOINT("store.half_flushed");
-    return err == OK ? flush_column_family(rocks, ROCKS_DEFAULT, wait, why) : err;
+    if (err == OK)
+        err = flush_column_family(rocks, ROCKS_DEFAULT, wait, why);
+
+    mutex_lock(&rocks->write_lock);
+    rocks_wal_follow_flush(rocks);
+    atomic_fetch_sub(&rocks->wal.flushes, 1);
+    mutex_unlock(&rocks->write_lock);
+    return err;
 }
 
 uint64_t rocks_property_of(struct rocks *rocks, enum rocks_column_family cf, const char *name)

@@ -62,6 +62,8 @@ struct rocks {
         char *path;             /* owned; NULL: unknown */
         uint64_t super_version; /* RocksDB's number, when `path` was found */
         uint64_t allocated_to;  /* the file can grow to this size without free space */
+        uint64_t wanted_bytes;  /* of the last rocks_wal_preallocate */
+        atomic_uint flushes;    /* that are running */
     } wal;
     atomic_bool is_compacting_over;     /* see store_stop_compacting */
     struct rocks_levels levels;         /* the sizes in use; guarded by space.options_lock */
@@ -146,6 +148,8 @@ uint64_t rocks_batch_number(struct bytes batch);
 /* Returns the total size of the files of the write-ahead log, or 0 if they cannot be listed (rocks_wal_files.c). */
 uint64_t rocks_wal_bytes(const struct rocks *rocks);
 uint64_t rocks_wal_preallocate(struct engine *engine, uint64_t bytes); /* engine_ops.preallocate */
+/* Allocates as much again if a flush has begun a new file. The caller holds write_lock. */
+void rocks_wal_follow_flush(struct rocks *rocks);
 /* Finds the first hole of the write-ahead log. Changes no file. The database must be open read-only, without its log.
  * Call rocks_wal_cut_done, also after an error. Errors: as rocks_read_last_batch, and as in sys/file.h */
 MUST_USE enum err rocks_plan_cut(struct rocks *rocks, struct rocks_wal_cut *ret, struct why *why);

@@ -102,9 +102,8 @@ static void find_current_file(struct rocks *rocks)
 
 /* RocksDB's own preallocation (allow_fallocate) is no substitute: it allocates only when the last allocation is used
  * up, and does not tell how much is left. */
-uint64_t rocks_wal_preallocate(struct engine *engine, uint64_t bytes)
+static uint64_t allocate(struct rocks *rocks, uint64_t bytes)
 {
-    struct rocks *rocks = rocks_of(engine);
     uint64_t size;
     find_current_file(rocks);
     if (rocks->wal.path == NULL || file_size(rocks->wal.path, &size, NULL) != OK)
@@ -113,11 +112,28 @@ uint64_t rocks_wal_preallocate(struct engine *engine, uint64_t bytes)
     /* Allocate twice as much as needed, so that most calls have nothing to do. */
     struct file_disk disk;
     if (rocks->wal.allocated_to < size + bytes && file_disk_of(rocks->dir, &disk, NULL) == OK &&
-        disk.free_bytes >= STORE_START_FREE_BYTES + 2 * bytes) {
-        uint64_t allocated_to = file_allocate_ahead(rocks->wal.path, 2 * bytes);
+        disk.free_bytes > STORE_START_FREE_BYTES) {
+        uint64_t allocated_to =
+            file_allocate_ahead(rocks->wal.path, MIN(2 * bytes, disk.free_bytes - STORE_START_FREE_BYTES));
         rocks->wal.allocated_to = MAX(rocks->wal.allocated_to, allocated_to);
     }
     return rocks->wal.allocated_to > size ? MIN(rocks->wal.allocated_to - size, bytes) : 0;
+}
+
+uint64_t rocks_wal_preallocate(struct engine *engine, uint64_t bytes)
+{
+    struct rocks *rocks = rocks_of(engine);
+    mutex_lock(&rocks->write_lock);
+    rocks->wal.wanted_bytes = bytes;
+    uint64_t ret = allocate(rocks, bytes);
+    mutex_unlock(&rocks->write_lock);
+    return ret;
+}
+
+void rocks_wal_follow_flush(struct rocks *rocks)
+{
+    if (rocks->wal.wanted_bytes != 0)
+        (void)allocate(rocks, rocks->wal.wanted_bytes);
 }
 
 /* ---- a start on a nearly full disk -------------------------------------------------------------- */

@@ -536,7 +536,7 @@ void store_keep_free(struct store *store, uint64_t bytes);
 bool store_has_space(struct store *store, uint64_t bytes);
 /* Allocates disk space for the next `bytes` of the write-ahead log and of the Raft log, so that no other program can
  * take it. Does not use the last few MiB. Sets *ret_bytes to how many of these bytes can be written to each log
- * without any free space. A flush loses the allocation, so call it regularly, from one thread at a time.
+ * without any free space. A flush begins a new file, and allocates as much in that. Call it from one thread at a time.
  * Errors: as store_write */
 MUST_USE enum err store_preallocate(struct store *store, uint64_t bytes, uint64_t *ret_bytes, struct why *why);
 /* Removes the unfinished tables of a store that is not open. Works on a full disk. Errors: as store_open */

@@ -272,7 +272,7 @@ def erase_beside_a_delete(site, story):
 
 
 def second_life(site, story, cluster, out, sample):
-    """The restored node begins a cluster with a second one. In the end, one of them is killed and the other one is stopped."""
+    """The restored node begins a cluster with a second one. In the end, one is killed and one is stopped."""
     one, two = cluster.nodes
     story.node = site.start(cluster)
     story.store("c")

@@ -437,11 +437,11 @@ static struct disk_task *find_runnable_task(const struct list *tasks)
     return NULL;
 }
 
-/* Returns whether the disk has space for all that the next batch writes. */
-static bool next_batch_fits(const struct node *node)
+/* Returns about how much the next batch writes. */
+static uint64_t next_batch_bytes(const struct node *node)
 {
     const struct node_disk_batch *batch = node->disk->filling;
-    return space_fits(node, batch->apply.bytes + store_batch_bytes(batch->write.batch));
+    return batch->apply.bytes + store_batch_bytes(batch->write.batch);
 }
 
 /* Returns whether the next batch has work that should begin now. */
@@ -450,7 +450,8 @@ static bool next_batch_is_due(const struct node *node)
     const struct disk *disk = node->disk;
     bool has_writes = disk->filling->apply.runs_count > 0 ||
                       find_runnable_task(&disk->filling->install_tasks) != NULL || disk_write_is_due(node);
-    return disk->upkeep_due || (has_writes && next_batch_fits(node));
+    uint64_t bytes = next_batch_bytes(node);
+    return disk->upkeep_due || (has_writes && (space_fits(node, bytes) || space_needs_measurement(node, bytes)));
 }
 
 bool disk_is_idle(const struct node *node)
@@ -498,7 +499,9 @@ void disk_hand_over(struct node *node)
     assert(list_is_empty(&next_batch->install_tasks) && list_is_empty(&next_batch->write_tasks));
 
     /* A failed write would stop the node. So without space the filled batch waits, and the empty one only measures. */
-    if (!next_batch_fits(node)) {
+    uint64_t bytes = next_batch_bytes(node);
+    if (!space_fits(node, bytes)) {
+        next_batch->planned_bytes = space_plan(node, /* waiting_bytes */ bytes);
         next_batch->has_install = next_batch->has_apply = next_batch->has_write = false;
         next_batch->has_upkeep = true;
         submit(node, next_batch);
@@ -514,6 +517,8 @@ void disk_hand_over(struct node *node)
     batch->has_apply = batch->apply.runs_count > 0;
     batch->has_write = disk_write_is_due(node);
     batch->has_upkeep = disk->upkeep_due || space_is_lost(node);
+    space_spend(node, batch->has_write ? bytes : batch->apply.bytes);
+    batch->planned_bytes = space_plan(node, /* waiting_bytes */ 0);
 
     /* batch->installed lists the installs that this batch completes. Their rows need the sync of the part WRITE, which
      * the caller of disk_add_installed must have requested. */

@@ -119,7 +119,8 @@ struct node_disk_batch {
     enum err err[NODE_DISK_PARTS];
     struct why why[NODE_DISK_PARTS];
     uint64_t sync_us,
-        sync_bytes; /* of a part WRITE that has only appended to the Raft log; otherwise sync_bytes is 0 */
+        sync_bytes;         /* of a part WRITE that has only appended to the Raft log; otherwise sync_bytes is 0 */
+    uint64_t planned_bytes; /* what UPKEEP is to preallocate */
     struct space_measurement space; /* the free space that UPKEEP has measured */
 };
 

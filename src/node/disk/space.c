@@ -14,10 +14,14 @@
  * fraction of the free space, called the *share*. It measures again as soon as half of the share is used.
  *
  * Another program can take all free space at any moment, also that of the ballast. So each measurement *preallocates*
- * some space in the files of the Raft log and of the write-ahead log. It serves the writes until the next measurement,
- * and after that the elections, without which reads would stop. When it is used up too, the disk batches wait for free
- * space (space_fits). The promise file is overwritten in place, and needs none. The store itself checks the space for
- * flushes, compactions and purges (store/rocks_space.c).
+ * space in the files of the Raft log and of the write-ahead log, and a disk batch that would write beyond that space
+ * waits for another measurement (space_fits). On a full disk the rest of it serves the elections, without which reads
+ * would stop. When it is used up too, the disk batches wait for free space. The promise file is overwritten in place,
+ * and needs none.
+ *
+ * Tables cannot be preallocated, and a failed write of one ends the node. The store checks the space before it writes
+ * one (store/rocks_space.c), but that proves little while another program takes it. So a purge that is only meant to
+ * make room waits until the free space is *steady*.
  *
  * The free space is *low* below the soft limit, storage.soft_free_bytes, and the disk is *full* below the hard limit. A
  * node that has used up its reserve (space.h) is *exhausted*, and refuses deletes too. */
@@ -39,9 +43,13 @@ enum {
     /* The share is the free space divided by this number. It is small because each entry is also written to the
      * write-ahead log and to a table, and because the entries of the previous share may not be on the disk yet. */
     SHARE_DIVISOR = 32,
-    PREALLOCATED_BYTES = 512 << 10,
-    LOST_BYTES = 64 << 10,         /* with less free space, the reserve is lost */
-    BATCH_MARGIN_BYTES = 32 << 10, /* for what a disk batch writes beyond the size of its entries and rows */
+    PREALLOCATED_BYTES = 512 << 10,   /* at least. A busy node preallocates twice what it wrote since the last time, */
+    PREALLOCATED_MAX_BYTES = 8 << 20, /* up to this size, or what a single batch needs */
+    ROWS_FACTOR = 2,                  /* the rows of an entry are larger than the entry */
+    STEADY_MS = 5000,                 /* the free space is steady if it has not jumped for this long, */
+    JUMP_BYTES = 1 << 20,             /* by more than this between two measurements */
+    LOST_BYTES = 64 << 10,            /* with less free space, the reserve is lost */
+    BATCH_MARGIN_BYTES = 32 << 10,    /* for what a disk batch writes beyond the size of its entries and rows */
 };
 
 enum refusal {
@@ -94,6 +102,10 @@ struct space {
     atomic_uint free_mb;
     uint64_t writable_bytes;                /* free or preallocated */
     uint64_t share_bytes, share_used_bytes; /* the share, and the bytes of log entries accepted since the measurement */
+    uint64_t free_bytes, jumped_ms;         /* for space_is_steady */
+
+    /* What the last measurement has tried to preallocate, and what batches have used of it since */
+    uint64_t planned_bytes, spent_bytes;
 };
 
 /* Returns whether the last measurement makes this node refuse `what`. */
@@ -131,6 +143,7 @@ void space_new(struct node *node, const struct node_boot *boot)
 
     /* Until the first measurement, the share is small and fixed, and the node reports unlimited free space. */
     node->space->share_bytes = RESERVE_MAX_BYTES;
+    node->space->planned_bytes = PREALLOCATED_BYTES;
     atomic_init(&node->space->free_mb, UINT32_MAX);
     /* A compaction may begin before the first measurement. */
     limit_compactions(node, node->options.disk_hard_free_bytes);
@@ -162,9 +175,40 @@ bool space_is_lost(const struct node *node)
     return node->space->reserve == RESERVE_LOST;
 }
 
+bool space_is_steady(const struct node *node)
+{
+    return node->now_ms - node->space->jumped_ms >= STEADY_MS;
+}
+
+static bool is_writable(const struct space *space, uint64_t bytes)
+{
+    return space->reserve == RESERVE_UNUSED || bytes + BATCH_MARGIN_BYTES <= space->writable_bytes;
+}
+
+static bool is_planned(const struct space *space, uint64_t bytes)
+{
+    return space->spent_bytes + ROWS_FACTOR * bytes + BATCH_MARGIN_BYTES <= space->planned_bytes;
+}
+
 bool space_fits(const struct node *node, uint64_t bytes)
 {
-    return node->space->reserve == RESERVE_UNUSED || bytes + BATCH_MARGIN_BYTES <= node->space->writable_bytes;
+    return is_planned(node->space, bytes) && is_writable(node->space, bytes);
+}
+
+bool space_needs_measurement(const struct node *node, uint64_t bytes)
+{
+    return !is_planned(node->space, bytes) && is_writable(node->space, bytes);
+}
+
+uint64_t space_plan(const struct node *node, uint64_t waiting_bytes)
+{
+    uint64_t usual_bytes = MIN(2 * node->space->spent_bytes, (uint64_t)PREALLOCATED_MAX_BYTES);
+    return MAX(usual_bytes, (uint64_t)PREALLOCATED_BYTES) + 2 * ROWS_FACTOR * waiting_bytes;
+}
+
+void space_spend(struct node *node, uint64_t bytes)
+{
+    node->space->spent_bytes += ROWS_FACTOR * bytes;
 }
 
 /* ---- what a leader refuses: loop ------------------------------------------------------------- */
@@ -459,13 +503,13 @@ static enum space_level level_of(const struct space_measurement *measured, uint6
     return SPACE_ENOUGH;
 }
 
-enum err space_measure(struct node *node, struct space_measurement *ret, struct why *why)
+enum err space_measure(struct node *node, uint64_t planned_bytes, struct space_measurement *ret, struct why *why)
 {
     uint64_t soft_bytes = TUNED(node, disk_soft_free_bytes);
     uint64_t hard_bytes = TUNED(node, disk_hard_free_bytes);
 
-    *ret = (struct space_measurement){.level = SPACE_ENOUGH, .reserve = RESERVE_UNUSED};
-    enum err err = store_preallocate(node->store, PREALLOCATED_BYTES, &ret->preallocated_bytes, why);
+    *ret = (struct space_measurement){.level = SPACE_ENOUGH, .reserve = RESERVE_UNUSED, .planned_bytes = planned_bytes};
+    enum err err = store_preallocate(node->store, planned_bytes, &ret->preallocated_bytes, why);
     if (err != OK)
         return err;
 
@@ -644,6 +688,12 @@ bool space_update(struct node *node, const struct space_measurement *measured)
     atomic_store_explicit(&space->table_bytes, measured->table_bytes, memory_order_relaxed);
     space->reserve = measured->reserve;
     space->writable_bytes = measured->free_bytes + measured->preallocated_bytes;
+    space->planned_bytes = measured->planned_bytes;
+    space->spent_bytes = 0;
+
+    if (MAX(measured->free_bytes, space->free_bytes) - MIN(measured->free_bytes, space->free_bytes) > JUMP_BYTES)
+        space->jumped_ms = node->now_ms;
+    space->free_bytes = measured->free_bytes;
 
     /* Begin a new share. A store in memory has no limit. */
     space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : space->writable_bytes / SHARE_DIVISOR;
@@ -695,7 +745,7 @@ static uint64_t entries_bytes(const struct raft_packet *packet)
 static bool has_space_for_needed(const struct node *node, const struct raft_packet *packet)
 {
     if (space_is_lost(node))
-        return space_fits(node, entries_bytes(packet) + PREALLOCATED_BYTES / 2);
+        return is_writable(node->space, entries_bytes(packet) + PREALLOCATED_BYTES / 2);
     return !refuses(node, WORK_NEEDED_ENTRIES);
 }
 

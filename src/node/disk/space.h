@@ -34,6 +34,7 @@ struct space_measurement {
     uint64_t spare_bytes;             /* free_bytes without the space of a released ballast file */
     uint64_t table_bytes;             /* the size of the store's tables */
     uint64_t written_bytes;           /* to the store, since the start */
+    uint64_t planned_bytes;           /* what the node has tried to preallocate */
     uint64_t preallocated_bytes;      /* what the logs can still take if nothing is free (store_preallocate) */
     enum space_level level;
     enum space_reserve reserve;
@@ -45,8 +46,9 @@ void space_free(struct node *node);
 void space_follow_options(struct node *node, const struct node_options *before);
 
 /* Measures the free space, creates or releases the ballast file, and tells the store how much space its compactions
- * must leave free. Also preallocates space for the logs. Errors: as store_preallocate. Thread: disk */
-MUST_USE enum err space_measure(struct node *node, struct space_measurement *ret, struct why *why);
+ * must leave free. Also preallocates planned_bytes (space_plan) for the logs. Errors: as store_preallocate. Thread: disk */
+MUST_USE enum err space_measure(struct node *node, uint64_t planned_bytes, struct space_measurement *ret,
+                                struct why *why);
 /* Acts on a measurement: stores it, updates the alarm, reports the free space to the Raft cores, and hands over
  * leadership if space is low. Also begins a new share (space_has_share). Returns true if the old share was used up:
  * writes may have waited for the new one, and the caller must retry them. */
@@ -79,6 +81,13 @@ bool space_refuses_replication(const struct node *node);
 bool space_refuses_upkeep(const struct node *node);
 /* Whether a disk batch that writes this many bytes may run. If not, it must wait for a later measurement. */
 bool space_fits(const struct node *node, uint64_t bytes);
+/* Whether such a batch waits only because too little is preallocated, so that the measurement is due at once. */
+bool space_needs_measurement(const struct node *node, uint64_t bytes);
+/* Returns what the next measurement should preallocate, if a batch of waiting_bytes, or none (0), waits for it. */
+uint64_t space_plan(const struct node *node, uint64_t waiting_bytes);
+void space_spend(struct node *node, uint64_t bytes); /* records that a batch of this size is submitted */
+/* Whether the free space has hardly changed for some seconds, so that it will probably last for a flush. */
+bool space_is_steady(const struct node *node);
 /* Whether the reserve is lost. Every disk batch must then end with a measurement, for space_fits. */
 bool space_is_lost(const struct node *node);
 

@@ -188,7 +188,7 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
 
     if (due->oldest_unpurged_ms == 0)
         return false;
-    if (space_is_low(node) || store_has_too_many_tombstones(node->store))
+    if ((space_is_low(node) && space_is_steady(node)) || store_has_too_many_tombstones(node->store))
         return true;
 
     /* A pass is due if the oldest delete is older than due_age_ms by the cluster time. It is also due once this process
