@@ -45,7 +45,7 @@ import tempfile
 
 from tests import lib
 
-from . import chat, erasure_page, erasures, sick_page
+from . import chat, erasure_page, erasures, restore_page, sick_page
 from .nodes import Nodes, latency, machine, resident_mib, stat_of
 
 PAGE = os.path.join(lib.ROOT, "docs", "benchmarks.md")
@@ -578,6 +578,7 @@ Each of these commands measures one section, and writes this page anew:
 - `make bench-compare ARGS=--erasures`: the erasures.
 - `make bench-compare`: the comparison with etcd, RabbitMQ, NATS and Redis.
 - `make bench-sick`: the sick node.
+- `make bench-restore`: the restore in parts. `ARGS=--gb=10` sets its size.
 
 To write to another file instead, add `--output FILE` to `ARGS`. All figures are stored in
 `tests/bench/results/benchmarks.json`, and `ARGS=--page` writes the page from them without measuring.
@@ -604,6 +605,9 @@ def write_page(path, report):
     if "sick" in report:
         sections += sick_page.page_lines(report["sick"], os.path.dirname(os.path.abspath(path)))
         origins += chat.origin_lines("The sick node", report["sick"], f"Versions: {report['sick']['versions']}")
+    if "restore" in report:
+        sections += restore_page.page_lines(report["restore"])
+        origins += chat.origin_lines("The restore", report["restore"], f"Version: {report['restore']['versions']}")
 
     with open(path, "w", encoding="utf8") as file:
         file.write("\n".join(["# Benchmarks", "", INTRODUCTION, *results, *sections, *origins, HOW_TO_REPEAT]))
