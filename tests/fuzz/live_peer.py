@@ -55,7 +55,7 @@ def hello(rng, cluster=CLUSTER, node=2, slots=16):
         + block(b"")
         + block(b"%d" % node)
         + block(b"1")
-        + bytes(2),
+        + bytes(4),  # no standing, and no restored part
     )
 
 
