@@ -73,8 +73,8 @@ static void report_obstacle(struct node *node, const char *text)
               LOG_QUOTED(text));
 }
 
-/* Adds all missing nodes with one change of the table. This node is the only member, so
- * it can change the table itself. */
+/* Adds all missing nodes with one change of the table. This node is the only member, so it can change the table
+ * itself. */
 static void add_together(struct node *node)
 {
     assert(is_alone(node));
@@ -231,6 +231,12 @@ void node_peer_inbound(struct node *node, node_id from, const char *name, const 
                        (members_is_blank(node) && cluster_part_is_related(&membership->part, identity));
     if (is_relative && !awaits_others) {
         restored_inbound_relative(node, name, standing);
+
+        /* An old node that is alone may list no address at which it would find its successor. So it refuses writes
+         * while that one calls. */
+        bool may_be_successor = !members_is_blank(node) && !cluster_identity_is_later(&membership->identity, identity);
+        if (may_be_successor && !standing.is_stopped)
+            handle_node_with_data(node, from, name, identity, /* is_probed */ false);
         return;
     }
 

@@ -431,14 +431,16 @@ START_TEST(a_single_node_that_meets_its_copy_refuses_writes)
 }
 END_TEST
 
-/* The caller claims to be an unknown member, a copy of the node, or a node of another cluster. */
+/* The caller claims to be an unknown member, a copy of the node, a node of another cluster, or one of a successor. */
 START_TEST(a_caller_stops_a_single_node_only_while_it_calls)
 {
     struct world *world = member_world(1, 1, 1);
     struct cluster_identity identity = *node_identity(world_node(world, 1));
     struct test_call call;
     struct node_alarm alarm;
-    identity.id[0] ^= _i == 2;
+    identity.id[sizeof(identity.id) - 1] ^= _i == 2;
+    if (_i == 3)
+        identity = cluster_identity_after_restore(&identity, &(struct cluster_identity){.id = {8}});
     for (int restarts = 0; restarts < 2; restarts++) {
         for (int i = 0; i < 10; i++) {
             node_peer_inbound(world_node(world, 1), _i == 1 ? 1 : 9, "b", &identity,
@@ -1443,7 +1445,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, empty_nodes_that_a_member_calls_begin_no_cluster);
     tcase_add_test(tcase, a_cluster_that_is_called_when_it_has_just_begun_refuses_writes);
     tcase_add_test(tcase, a_single_node_that_meets_its_copy_refuses_writes);
-    tcase_add_loop_test(tcase, a_caller_stops_a_single_node_only_while_it_calls, 0, 3);
+    tcase_add_loop_test(tcase, a_caller_stops_a_single_node_only_while_it_calls, 0, 4);
     tcase_add_loop_test(tcase, a_leaving_member_counts_for_deletes_until_it_is_removed, 0, 2);
     tcase_add_test(tcase, a_leaving_node_is_not_ready_while_another_member_has_its_name);
     tcase_add_test(tcase, a_successor_that_only_calls_stops_nothing);
