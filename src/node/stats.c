@@ -165,9 +165,10 @@ static void copy_voters_and_learners(const struct group *group, const struct raf
         memcpy(view->voters, config->voters, sizeof(view->voters));
         memcpy(view->learners, config->learners, sizeof(view->learners));
     } else {
-        view->voters_count = group->replica_set.count;
+        struct members_replica_set voters = members_assumed_voters(group);
+        view->voters_count = voters.count;
         view->learners_count = 0;
-        memcpy(view->voters, group->replica_set.ids, group->replica_set.count * sizeof(*view->voters));
+        memcpy(view->voters, voters.ids, voters.count * sizeof(*view->voters));
     }
 }
 

@@ -1055,8 +1055,11 @@ void change_each_second(struct node *node)
 
     bool is_initial = node->membership->table.revision == 0;
     bool should_propose = is_initial ? make_first_revision(node, &next) : record_reports_and_progress(node, &next);
+
+    /* A restored cluster is always planned once, because even with one replica its slots must spread. */
+    bool begins_restored = is_initial && should_propose && node->is_restored;
     bool is_moving = node->membership->table.operation.state == MEMBERS_OPERATION_RUNNING;
-    if (!is_moving && (lacks_replicas(&next) || should_span_zones)) {
+    if (!is_moving && (begins_restored || lacks_replicas(&next) || should_span_zones)) {
         place_slots(node, &next);
         operation_start(&node->membership->table, &next, &(struct node_member_change){.what = NODE_MEMBER_PLAN},
                         node_time_ms(node));

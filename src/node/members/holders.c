@@ -13,6 +13,15 @@ static struct members_replica_set replica_set_of(const struct node *node, slot_i
     return slot < table->replica_sets_count ? table->replica_sets[slot] : (struct members_replica_set){0};
 }
 
+struct members_replica_set members_assumed_voters(const struct group *group)
+{
+    const struct members_operation *operation = &group->node->membership->table.operation;
+    for (uint32_t i = 0; i < operation->moves_count; i++)
+        if (operation->moves[i].slot == group->slot && operation->moves[i].from.count < group->replica_set.count)
+            return operation->moves[i].from;
+    return group->replica_set;
+}
+
 /* Whether `row` is the old or the new member of an unfinished replacement under one name, and the replica set lists
  * either of the two. Only during such a replacement do several live members have the same name (replace.c). */
 static bool replica_set_lists_replacement(const struct members *table, const struct members_row *row,

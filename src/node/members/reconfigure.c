@@ -16,7 +16,7 @@
  * slots are not counted, so more than MOVES_MAX slots can move at a time. A node that is draining or leaving the
  * cluster transfers its leaderships.
  *
- * A *move* begins when a learner is added, and counts while that learner is up. */
+ * A *move* begins when a learner is added, and counts while that learner is up and catching up. */
 #include <string.h>
 
 #include "node/members/state.h"
@@ -93,11 +93,12 @@ static bool is_in_config_or_up(const struct group *group, const struct raft_conf
            wire_ids_have(config->learners, config->learners_count, id) || node_peer_is_up(group->node, id);
 }
 
-/* Whether the slot counts against MOVES_MAX: a learner in the configuration `target` is up. */
-static bool is_any_learner_up(const struct group *group, const struct raft_config *target)
+/* Whether the slot counts against MOVES_MAX: a learner in the configuration `target` is up, and is still catching up.
+ * A slot that only waits for a node that is down must not keep the others from moving. */
+static bool is_copying(const struct group *group, const struct raft_status *status, const struct raft_config *target)
 {
     for (uint8_t i = 0; i < target->learners_count; i++)
-        if (node_peer_is_up(group->node, target->learners[i]))
+        if (node_peer_is_up(group->node, target->learners[i]) && !has_caught_up(group, status, target->learners[i]))
             return true;
     return false;
 }
@@ -167,12 +168,12 @@ static void make_final_config(const struct raft_status *status, const struct mem
 
 struct config_step {
     struct raft_config config; /* the configuration to propose */
-    bool has_learner_up;       /* the slot is moving, and counts against MOVES_MAX */
+    bool is_copying;           /* the slot is moving, and counts against MOVES_MAX */
     bool adds_learner;         /* a move begins with this step */
 };
 
 /* Computes the configuration that the slot's leader should propose next, in ret->config. Returns false if no change
- * is needed or possible now. Always sets ret->has_learner_up and ret->adds_learner, with which the caller limits the
+ * is needed or possible now. Always sets ret->is_copying and ret->adds_learner, with which the caller limits the
  * number of slots that move at a time. */
 static bool plan_next_step(const struct group *group, const struct raft_status *status, struct config_step *ret)
 {
@@ -186,7 +187,7 @@ static bool plan_next_step(const struct group *group, const struct raft_status *
     struct raft_config target;
     uint32_t unready_count = make_learner_config(group, status, &target);
     *ret = (struct config_step){.config = target,
-                                .has_learner_up = is_any_learner_up(group, &target),
+                                .is_copying = is_copying(group, status, &target),
                                 .adds_learner = has_new_learner(config, &target)};
     if (!is_same_config(config, &target))
         return true;
@@ -242,9 +243,9 @@ static void propose_next_config(struct group *group, const struct raft_status *s
     struct config_step step;
     bool has_step = plan_next_step(group, status, &step);
 
-    /* has_learner_up includes the learners that this step would add. At the limit, only a step that adds a learner must
+    /* is_copying includes the learners that this step would add. At the limit, only a step that adds a learner must
      * wait; the other steps of a move go on. */
-    if (step.has_learner_up) {
+    if (step.is_copying) {
         if (step.adds_learner && *moves_count >= MOVES_MAX)
             return;
         (*moves_count)++;

@@ -1431,6 +1431,48 @@ START_TEST(a_newer_table_is_relayed_after_a_pending_announcement)
 }
 END_TEST
 
+static bool is_append_to_node_3(const struct parcel *parcel, void *arg)
+{
+    (void)arg;
+    return parcel->to == 3 && parcel->kind == RAFT_APPEND;
+}
+
+/* As after a restore: each slot has one replica, and is to get two more. */
+START_TEST(slots_that_wait_for_a_node_do_not_delay_others)
+{
+    enum { MANY_SLOTS = 24 };
+    struct world_options options;
+    world_options_init(&options, 3, /* seed */ 1);
+    options.has_handshakes = true;
+    options.node.slot_count = MANY_SLOTS;
+    options.node.replica_count = 1;
+    struct world *world = test_world_of(&options, NULL);
+    world_run(world, SETTLE_MS);
+
+    /* Node 3 is up, but gets no entries. */
+    struct test_call call;
+    world_drop_if(world, is_append_to_node_3, NULL);
+    struct node_member_change change = {.what = NODE_MEMBER_PLAN, .id = 1, .replica_count = 3};
+    ck_assert_int_eq(test_call_member(world, 1, &call, &change, TEST_CALL_MS), OK);
+    test_wait_ok(world, &call, TEST_CALL_MS);
+    test_call_done(&call);
+    world_run(world, SETTLE_MS);
+    struct node_slot view;
+    ck_assert(node_get_slot_without_counts(world_node(world, 3), /* slot */ 0, &view));
+    ck_assert_uint_eq(view.voters_count, 1);
+
+    /* It fails. The other two still copy all their slots to each other. */
+    world_crash(world, 3, MEMDISK_KEEP_ALL);
+    world_run(world, CHANGE_MS);
+    for (slot_id slot = 0; slot < MANY_SLOTS; slot++) {
+        node_id leader = world_leader(world, slot);
+        if (leader != 0)
+            ck_assert_uint_gt(node_applied_index(world_node(world, third_node(leader, 3)), slot), 0);
+    }
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_member(void)
 {
     Suite *suite = suite_create("member");
@@ -1465,6 +1507,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, two_changes_in_a_row_both_finish);
     tcase_add_test(tcase, adding_a_node_finishes_when_it_has_its_slots);
     tcase_add_test(tcase, a_busy_slot_gets_a_new_voter);
+    tcase_add_test(tcase, slots_that_wait_for_a_node_do_not_delay_others);
     tcase_add_test(tcase, a_new_node_that_is_down_does_not_delay_another);
     tcase_add_test(tcase, the_stored_table_tells_whether_a_node_has_peers);
     tcase_add_test(tcase, new_nodes_do_not_release_the_brake);
