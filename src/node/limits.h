@@ -69,7 +69,6 @@ enum {
     NODE_DIGESTS_KEPT = 16,    /* recent digests that each group keeps, to compare with other replicas */
     NODE_DIGEST_STRIDE = 1024, /* each replica keeps its digest at log indexes that are multiples of this */
     NODE_DIGEST_ROUNDS = 3,    /* a member counts as unchecked after this many unanswered digest comparisons */
-    NODE_CHECK_SLOTS = 4,      /* slots that are checked at the same time */
     NODE_CHECK_TRIES = 10,     /* attempts, one per second, to start the check of a slot, e.g. while it has no leader */
     NODE_CHECK_WAIT_MS = 10000,            /* a replica that takes longer to apply the CHECK command counts as behind */
     NODE_CHECK_SLOT_MS = 24 * 3600 * 1000, /* time limit for the check of a slot, unless check_interval_ms is longer */

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The job that checks whether all replicas have the same data, for one slot or all slots (node_start_check). It asks
- * each slot's leader to do the check (checks/check_slot.c), for NODE_CHECK_SLOTS slots at a time. A slot without a
- * leader is tried up to NODE_CHECK_TRIES times. At the end every slot has a result: "ok", "diverged", or "unchecked"
- * with a reason.
+ * each slot's leader to do the check (checks/check_slot.c). A slot without a leader is tried up to NODE_CHECK_TRIES
+ * times. At the end every slot has a result: "ok", "diverged", or "unchecked" with a reason.
+ *
+ * The job checks one slot at a time. A node has only one thread for checks, so the snapshot of a second slot would
+ * only wait, and delay purges.
  *
  * A node also starts this job periodically, when it leads a slot that has not been checked for check_interval_ms.
  * Each replica remembers its last check, so a change of leader skips no slot. The periodic job also includes the
@@ -19,7 +21,7 @@
 #include "node/state/node_state.h"
 #include "sys/log.h"
 
-/* Checks one slot, and then takes the next one. A job has NODE_CHECK_SLOTS checkers. */
+/* Checks one slot, and then takes the next one. */
 struct slot_checker {
     struct node_call call;
     struct node *node;
@@ -34,7 +36,7 @@ struct check_job {
     bool is_periodic;             /* a periodic job: only the slots that this node leads */
     uint32_t next_slot, end_slot; /* the slots in [next_slot, end_slot) are not begun yet */
     uint32_t done_count;
-    struct slot_checker checkers[NODE_CHECK_SLOTS];
+    struct slot_checker checker;
 };
 
 struct check_jobs {
@@ -200,17 +202,6 @@ static void continue_checker(struct node *node, struct check_job *job, struct sl
         start_check_call(node, checker);
 }
 
-/* Continues all checkers. Returns false when no slot is left and no call is pending. */
-static bool continue_job(struct node *node, struct check_job *job, bool is_cancelled)
-{
-    bool is_busy = false;
-    for (uint32_t i = 0; i < NODE_CHECK_SLOTS; i++) {
-        continue_checker(node, job, &job->checkers[i], is_cancelled);
-        is_busy |= job->checkers[i].has_slot;
-    }
-    return is_busy;
-}
-
 /* Starts the check that is queued in the table of jobs, if there is one. A job with a negative slot checks all
  * slots. */
 static void start_queued_job(struct node *node)
@@ -255,7 +246,8 @@ void check_job_turn(struct node *node)
     checks->has_work = false;
 
     bool is_cancelled = jobs_is_cancelled(node->job_table, job->id);
-    if (continue_job(node, job, is_cancelled))
+    continue_checker(node, job, &job->checker, is_cancelled);
+    if (job->checker.has_slot)
         return;
 
     /* If a client has cancelled the job, jobs_end leaves its state at "cancelled". */
@@ -320,11 +312,9 @@ struct check_jobs *check_jobs_new(void)
 void check_jobs_free(struct check_jobs *checks)
 {
     struct check_job *job = checks->job;
-    for (uint32_t i = 0; job != NULL && i < NODE_CHECK_SLOTS; i++) {
-        if (job->checkers[i].has_slot) {
-            assert(!job->checkers[i].is_call_pending);
-            free(job->checkers[i].call.admin); /* answers that process_result has not freed yet, or NULL */
-        }
+    if (job != NULL && job->checker.has_slot) {
+        assert(!job->checker.is_call_pending);
+        free(job->checker.call.admin); /* answers that process_result has not freed yet, or NULL */
     }
 
     free(job);

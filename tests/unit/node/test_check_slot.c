@@ -342,6 +342,30 @@ START_TEST(a_check_survives_the_loss_of_a_leader)
 }
 END_TEST
 
+/* Each snapshot delays purges. */
+START_TEST(a_check_holds_one_snapshot)
+{
+    struct world_options options;
+    world_options_init(&options, 1, 1);
+    options.node.slot_count = 8;
+    struct world *world = test_world_of(&options, NULL);
+    char name[NODE_JOB_ID_BYTES];
+    world_run(world, 2000);
+    world->machines[1].is_background_stalled = true;
+    start_check(world, 1, name);
+    world_run(world, 500);
+    ck_assert_uint_eq(test_metrics(world, 1).snapshots, 1);
+
+    struct arena arena;
+    arena_init(&arena);
+    world->machines[1].is_background_stalled = false;
+    world_run(world, 3000);
+    ck_assert_int_eq(job_of(world, 1, name, &arena).state, NODE_JOB_DONE);
+    arena_done(&arena);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(one_check_runs_at_a_time_and_can_be_cancelled)
 {
     node_id leader;
@@ -768,8 +792,8 @@ Suite *suite_check(void)
         a_new_leader_repairs_what_the_old_one_found, quarantine_survives_a_restart,
         a_node_that_is_down_is_reported_as_unchecked, a_failed_read_during_a_check_stops_the_node,
         a_replica_that_is_behind_is_reported_as_unchecked, a_check_survives_the_loss_of_a_leader,
-        one_check_runs_at_a_time_and_can_be_cancelled, a_node_can_stop_during_a_check, rates_let_the_work_end_in_time,
-        a_check_does_not_pause_while_a_purge_waits_for_snapshots, checks_and_copies_follow_the_size_of_the_store,
-        checks_run_periodically, a_slot_whose_leader_changes_is_checked_once_in_each_interval,
-        the_job_table_keeps_a_bounded_number_of_jobs);
+        a_check_holds_one_snapshot, one_check_runs_at_a_time_and_can_be_cancelled, a_node_can_stop_during_a_check,
+        rates_let_the_work_end_in_time, a_check_does_not_pause_while_a_purge_waits_for_snapshots,
+        checks_and_copies_follow_the_size_of_the_store, checks_run_periodically,
+        a_slot_whose_leader_changes_is_checked_once_in_each_interval, the_job_table_keeps_a_bounded_number_of_jobs);
 }
