@@ -596,6 +596,7 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
     assert(removal->deleted_count == 0 || removal->live_count > 0);
     assert_in_tests(are_live_ranges_covered(removal));
 
+    head_begin_change(msg, slot, head);
     put_deleted_ranges(msg, slot, head, removal);
 
     /* put_deleted_ranges has subtracted each message as it was first sent. Correct that for the edited ones. */
@@ -700,7 +701,7 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     const struct command *command = entry->command;
     struct removal removal = {0};
     struct head *head;
-    enum err err = head_get(msg, slot, command->delete_.channel, &head, why);
+    enum err err = head_peek(msg, slot, command->delete_.channel, &head, why);
     if (err == OK)
         err = normalize_ranges(msg, head, &command->delete_, &removal, why);
 
@@ -734,7 +735,7 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
 {
     struct removal removal = {0};
     struct head *head;
-    enum err err = head_get(reader, slot, command->delete_.channel, &head, why);
+    enum err err = head_peek(reader, slot, command->delete_.channel, &head, why);
     if (err == OK)
         err = normalize_ranges(reader, head, &command->delete_, &removal, why);
 

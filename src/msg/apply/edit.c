@@ -76,7 +76,7 @@ static enum err look_up_target(struct msg *msg, struct slot *slot, const struct 
     const struct command_edit *edit = &command->edit;
     *ret = (struct edit_target){.result.err = ERR_SEQ_NOT_FOUND};
 
-    enum err err = head_get(msg, slot, edit->channel, &ret->head, why);
+    enum err err = head_peek(msg, slot, edit->channel, &ret->head, why);
     const struct head *head = ret->head;
 
     if (err == OK && head_is_changed_in_batch(msg, head))
@@ -151,6 +151,8 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     store_put_message(msg->batch, slot->id, head->channel, edit->seq, &row);
     store_put_edit(msg->batch, slot->id, head->channel, edit->seq, &row.edit);
     slot_digest_add(slot, hash_change);
+
+    head_begin_change(msg, slot, head);
 
     /* The size of a channel is totals.bytes - deleted_bytes, and the totals must not change. So a payload that grows
      * by 10 bytes lowers deleted_bytes by 10. Both deleted_bytes and size_change may wrap below 0, but unsigned

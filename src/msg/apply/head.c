@@ -8,9 +8,9 @@
  * therefore never misses changes of the open batch. heads_trim writes the batch before it evicts such a head. It runs
  * only between entries, so an entry can keep pointers to heads.
  *
- * Pages use the heads too, from other threads (head_copy). An entry changes a channel only after head_get, which raises
- * the head's valid_from above the applied index. So a head whose valid_from is not above the applied index of a
- * snapshot has not changed since that snapshot, and is not being changed now. */
+ * Pages and readers (needed.c) use the heads too, from other threads (head_copy). An entry changes a channel only after
+ * head_begin_change, which raises the head's valid_from above the applied index. So a head whose valid_from is not
+ * above the applied index of a snapshot has not changed since that snapshot, and is not being changed now. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -95,11 +95,35 @@ static enum err head_read_error(const struct head *head, enum err err, const cha
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
+/* Fills head from its channel row. The head keeps copies of the row's byte strings. */
+static void set_row(struct head *head, const struct row_channel *row)
+{
+    assert(row->retention.len <= MSG_RETENTION_BYTES);
+    head->row = *row;
+    head->exists = true;
+    head->row_hash = row_channel_hash(head->slot, head->channel, row);
+
+    if (row->retention.len != 0)
+        memcpy(head->retention, row->retention.data, row->retention.len);
+    head->row.retention.data = head->retention;
+    struct bytes skipped = row->skipped;
+    head->row.skipped = skipped.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(skipped.data, skipped.len), skipped.len);
+
+    head->last_seq = head->row.last_seq;
+    head->last_timestamp_ms = head->row.last_timestamp_ms;
+    head->totals = head->row.totals_at_last;
+}
+
+static void set_last_message(struct head *head, struct found_message last)
+{
+    head->last_seq = last.seq;
+    head->last_timestamp_ms = last.timestamp_ms;
+    head->totals = last.totals;
+}
+
 /* Fills head from the channel row. If there is none, head->exists stays false. */
 static enum err load_row(struct msg *msg, struct head *head, struct why *why)
 {
-    /* Read into a local variable. After an error the caller frees head->row.skipped, which therefore must not be left
-     * pointing into the read buffer, msg->value. */
     struct row_channel row;
     enum err err = store_get_channel(msg->store, msg->snapshot, head->slot, head->channel, &msg->value, &row);
     if (err == ERR_NOT_FOUND) {
@@ -111,21 +135,7 @@ static enum err load_row(struct msg *msg, struct head *head, struct why *why)
     if (row.retention.len > MSG_RETENTION_BYTES)
         return head_read_error(head, ERR_CORRUPT, "settings", why);
 
-    head->row = row;
-    head->exists = true;
-    head->row_hash = row_channel_hash(head->slot, head->channel, &head->row);
-
-    /* Two byte strings of the row, `retention` and `skipped`, point into msg->value, which the next read overwrites. So
-     * the head keeps copies. */
-    if (head->row.retention.len != 0)
-        memcpy(head->retention, head->row.retention.data, head->row.retention.len);
-    head->row.retention.data = head->retention;
-    struct bytes skipped = head->row.skipped;
-    head->row.skipped = skipped.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(skipped.data, skipped.len), skipped.len);
-
-    head->last_seq = head->row.last_seq;
-    head->last_timestamp_ms = head->row.last_timestamp_ms;
-    head->totals = head->row.totals_at_last;
+    set_row(head, &row);
     return OK;
 }
 
@@ -138,9 +148,7 @@ static enum err load_last_message(struct msg *msg, const struct slot *slot, stru
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : head_read_error(head, err, "last message", why);
 
-    head->last_seq = last.seq;
-    head->last_timestamp_ms = last.timestamp_ms;
-    head->totals = last.totals;
+    set_last_message(head, last);
 
     /* A message and the applied index are written in one batch, so a message from a later entry means that the store is
      * damaged. */
@@ -160,6 +168,24 @@ static enum err head_load(struct msg *msg, const struct slot *slot, struct head 
     return err;
 }
 
+/* Fills a reader's new head from the cache of the state machine. Returns false if that does not have the channel as
+ * it is in the reader's snapshot. */
+static bool copy_from_origin(struct msg *reader, struct head *head)
+{
+    struct row_applied applied;
+    if (store_get_applied(reader->store, reader->snapshot, head->slot, &applied) != OK)
+        return false;
+
+    struct row_channel row;
+    struct found_message last;
+    struct head_version version = {reader->origin_epoch, applied.index};
+    if (!head_copy(reader->origin, head->slot, head->channel, version, &reader->value.raw, &row, &last))
+        return false;
+    set_row(head, &row);
+    set_last_message(head, last);
+    return true;
+}
+
 /* Adds to a statistic of the cache. Only one thread writes these counters, so they need no atomic addition. */
 static void add_to_counter(atomic_uint_fast64_t *counter, int64_t change)
 {
@@ -173,7 +199,10 @@ struct msg_cache_stats msg_cache_stats(const struct msg *msg)
                                     atomic_load(&msg->head_misses)};
 }
 
-enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret, struct why *why)
+/* Returns the head from the cache, or loads it and adds it to the cache. With may_copy, a reader first tries the cache
+ * of the state machine. */
+static enum err find_or_load(struct msg *msg, const struct slot *slot, struct channel channel, bool may_copy,
+                             struct head **ret, struct why *why)
 {
     assert(channel.id.len >= 1);
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
@@ -183,11 +212,7 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
     struct head *head = map_find(msg->heads, key); /* no lock: other threads only read the map */
     add_to_counter(head != NULL ? &msg->head_hits : &msg->head_misses, 1);
 
-    /* The current entry may change the head, so head_copy must not give it to readers of older snapshots. */
     if (head != NULL) {
-        lock_heads(msg);
-        head->valid_from = slot->applied.index + 1;
-        unlock_heads(msg);
         list_remove(&head->lru);
         list_append(&msg->heads_lru, &head->lru);
         *ret = head;
@@ -198,7 +223,7 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
     head->slot = slot->id;
     memcpy(head->id_bytes, channel.id.data, channel.id.len);
     head->channel = (struct channel){channel.type, bytes_of(head->id_bytes, channel.id.len)};
-    enum err err = head_load(msg, slot, head, why);
+    enum err err = may_copy && copy_from_origin(msg, head) ? OK : head_load(msg, slot, head, why);
     if (err != OK) {
         head_free(head);
         return err;
@@ -206,13 +231,33 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
 
     head->bytes = (uint32_t)(sizeof(*head) + channel.id.len + key.len + head->row.skipped.len + HEAD_OVERHEAD_BYTES);
     add_to_counter(&msg->heads_bytes, head->bytes);
-    head->valid_from = slot->applied.index + 1;
+    head->valid_from = MAX(slot->applied.index, 1); /* a snapshot without an applied index has no complete slot */
     lock_heads(msg);
     map_put(msg->heads, key, head);
     unlock_heads(msg);
     list_append(&msg->heads_lru, &head->lru);
     *ret = head;
     return OK;
+}
+
+enum err head_peek(struct msg *msg, const struct slot *slot, struct channel channel, struct head **ret, struct why *why)
+{
+    return find_or_load(msg, slot, channel, /* may_copy */ msg->origin != NULL, ret, why);
+}
+
+void head_begin_change(struct msg *msg, const struct slot *slot, struct head *head)
+{
+    lock_heads(msg);
+    head->valid_from = slot->applied.index + 1;
+    unlock_heads(msg);
+}
+
+enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret, struct why *why)
+{
+    enum err err = find_or_load(msg, slot, channel, /* may_copy */ false, ret, why);
+    if (err == OK)
+        head_begin_change(msg, slot, *ret);
+    return err;
 }
 
 void heads_publish(struct msg *msg)
@@ -245,7 +290,7 @@ bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct he
 
     /* The cached head must not be newer than the caller's snapshot. Two events can make it newer:
      * - All rows of a slot are replaced. That raises heads_epoch.
-     * - A later log entry uses the channel. That raises head->valid_from. */
+     * - A later log entry may change the channel. That raises head->valid_from. */
     bool is_valid =
         head != NULL && version.epoch == atomic_load(&msg->heads_epoch) && head->valid_from <= version.applied_index;
     bool is_copied = is_valid && head->exists;
@@ -268,7 +313,8 @@ bool head_is_known(const struct msg *msg, const struct slot *slot, struct channe
 void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_t index)
 {
     assert(head->slot == slot->id);
-    assert_in_tests(index >= head->row.log_index); /* of two versions, the higher index marks the newer */
+    assert(head->valid_from == slot->applied.index + 1); /* head_begin_change has stopped the copies */
+    assert_in_tests(index >= head->row.log_index);       /* of two versions, the higher index marks the newer */
     assert_in_tests(head->last_seq >= head->row.last_seq);
     assert_in_tests(head->row.deleted_count <= head->last_seq);
     assert_in_tests(head->row.first_deleted_end <= head->row.deleted_count); /* seqs 1..first_deleted_end are deleted */

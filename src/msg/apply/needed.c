@@ -73,12 +73,18 @@ static enum err check_command(struct msg *reader, uint32_t slot_id, const struct
 }
 
 /* Makes *ret a reader on a new snapshot of msg's store. End it with reader_close. */
-static void reader_open(struct msg *ret, const struct msg *msg)
+static void reader_open(struct msg *ret, struct msg *msg)
 {
+    uint64_t epoch = atomic_load(&msg->heads_epoch);
+
     /* A head counts as having unwritten changes if its batch_no equals that of the struct msg. A newly loaded head has
      * 0, so the reader needs another number. */
-    *ret = (struct msg){
-        .store = msg->store, .snapshot = store_snapshot_new(msg->store), .blocks = msg->blocks, .batch_no = 1};
+    *ret = (struct msg){.store = msg->store,
+                        .snapshot = store_snapshot_new(msg->store),
+                        .origin = msg,
+                        .origin_epoch = epoch,
+                        .blocks = msg->blocks,
+                        .batch_no = 1};
     heads_init(ret);
     arena_init(&ret->arena);
     arena_init(&ret->users_arena);
@@ -162,9 +168,11 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
     struct slot slot = slot_for_reading(slot_id);
     reader_open(&reader, msg);
 
-    /* Read the slot's state. If the disk thread has yet to open the slot, also read the other rows that slot_open
-     * needs. An entry without a command (`encoded` is empty) needs nothing else. */
-    enum err err = slot_read_state(reader.store, reader.snapshot, slot_id, &slot.state, why);
+    /* Only the lookups of a list use the slot's state. If the disk thread has yet to open the slot, read all rows that
+     * slot_open needs. An entry without a command (`encoded` is empty) needs nothing else. */
+    enum err err = OK;
+    if (missing->count > 0 || !missing->is_slot_open)
+        err = slot_read_state(reader.store, reader.snapshot, slot_id, &slot.state, why);
     if (err == OK && !missing->is_slot_open)
         err = preload_rest_of_slot(&reader, slot_id, why);
     if (err == OK && encoded.len > 0)

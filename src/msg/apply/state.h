@@ -107,6 +107,8 @@ struct fresh_dedup; /* a dedup row that is in the open batch, but not yet in the
 struct msg {
     struct store *store;                   /* borrowed */
     const struct store_snapshot *snapshot; /* borrowed; set only in needed.c. NULL: read the newest rows */
+    struct msg *origin;    /* borrowed; set only in needed.c: the state machine for which this reader reads */
+    uint64_t origin_epoch; /* origin->heads_epoch, from before the snapshot */
     uint32_t slot_count;
     uint64_t heads_max_bytes;
     uint64_t batch_max_bytes;
@@ -244,6 +246,12 @@ void heads_done(struct msg *msg);
  * `exists` is false. The pointer stays valid while the current log entry is being applied. */
 MUST_USE enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret,
                            struct why *why);
+/* Like head_get, but the caller must call head_begin_change before it changes the head. Until then other threads can
+ * still copy it. So if the entry has to wait for the disk, the reader that fetches its rows need not load the head: on
+ * a reader, this function copies the head of the state machine if it can. */
+MUST_USE enum err head_peek(struct msg *msg, const struct slot *slot, struct channel channel, struct head **ret,
+                            struct why *why);
+void head_begin_change(struct msg *msg, const struct slot *slot, struct head *head);
 /* Whether the head of the channel is in the cache, and the channel exists. Reads no row. */
 bool head_is_known(const struct msg *msg, const struct slot *slot, struct channel channel);
 /* The state of a slot that a snapshot has. Read `epoch` from msg->heads_epoch before taking the snapshot. */

@@ -9,6 +9,9 @@
  * The prefetch ends when step 1 finds everything, after an error, or after NODE_PREFETCH_ROUNDS rounds, because the
  * cache may be too small for all rows.
  *
+ * A delete or an edit needs a few rows, which one read thread reads in one go. Step 1 would only repeat the reads of
+ * applying it. So such an entry is prefetched only when its slot is parked, with step 2 alone.
+ *
  * A prefetch is *held* while a caller has a pointer to it and waits for its result. */
 #include <stdlib.h>
 
@@ -18,6 +21,7 @@
 #include "node/disk/reads.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"
+#include "wire/command.h"
 
 enum { NOT_IN_LOG = 0 }; /* the log index of a prefetch that is not for a log entry */
 
@@ -142,6 +146,12 @@ static struct bytes command_bytes(const struct blob *command)
     return command == NULL ? BYTES_NONE : blob_bytes(command);
 }
 
+static bool is_delete_or_edit(const struct blob *command)
+{
+    uint8_t kind = command == NULL ? 0 : command_kind_of(blob_bytes(command));
+    return kind == COMMAND_DELETE || kind == COMMAND_EDIT;
+}
+
 /* Returns err if it is a disk failure or a damaged row, otherwise OK. Other errors, such as a malformed command, are
  * reported when the command is applied. A disk failure also stops the node. */
 static enum err filter_read_error(struct node *node, enum err err)
@@ -193,7 +203,7 @@ static void read_task_done(struct node_background_task *task)
         return;
 
     /* Normally step 1 now runs again, to see whether more rows are missing. */
-    bool skips_step_1 = prefetch->read != NULL || prefetch->withholds;
+    bool skips_step_1 = prefetch->read != NULL || prefetch->withholds || is_delete_or_edit(prefetch->command);
     prefetch->rounds++;
     if (prefetch->why.err != OK || skips_step_1 || prefetch->rounds == NODE_PREFETCH_ROUNDS)
         prefetch_end(prefetch);
@@ -253,8 +263,12 @@ static void run_lookup_step(struct prefetch *prefetch)
     /* The rows are needed if a caller waits for the result, or if the command is a log entry that is still to be
      * applied. (NOT_IN_LOG is 0, and so never above `applied`.) Otherwise end the prefetch without lookups. */
     bool is_needed = prefetch->is_held || prefetch->index > prefetch->group->applied;
-    enum err err = is_needed ? try_lookups(prefetch->group, prefetch->command, &prefetch->missing, &why) : OK;
-    if (err == ERR_WOULD_WAIT) {
+
+    /* For a delete or an edit in the log, only open the slot, so that the read thread need not read its state. */
+    bool skips_command = !prefetch->is_held && is_delete_or_edit(prefetch->command);
+    const struct blob *command = skips_command ? NULL : prefetch->command;
+    enum err err = is_needed ? try_lookups(prefetch->group, command, &prefetch->missing, &why) : OK;
+    if (err == ERR_WOULD_WAIT || (skips_command && prefetch->missing.is_slot_open)) {
         start_read_tasks(prefetch);
         return;
     }
@@ -354,6 +368,8 @@ static struct prefetch *prefetch_soon(struct group *group, raft_index index, str
 void reads_for_new_entry(struct group *group, raft_index index, struct blob *command)
 {
     struct node *node = group->node;
+    if (is_delete_or_edit(command))
+        return;
     bool expects_disk_reads = node->now_ms < node->reads->prefetch_all_until_ms || disk_is_parked(group);
 
     /* A slot's only voter needs no prefetch here: it reads the rows of each command before it proposes the command. */

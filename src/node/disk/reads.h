@@ -20,7 +20,7 @@ void reads_turn(struct node *node); /* continues the prefetches; call disk_hand_
 bool reads_are_idle(const struct node *node);
 
 /* Reports a new log entry. If lookups have recently needed the disk, prefetches the entry's rows while it is
- * replicated. */
+ * replicated. Deletes and edits are left out. */
 void reads_for_new_entry(struct group *group, raft_index index, struct blob *command);
 /* Prefetches the rows of the group's parked entries. Calls disk_resume when the first entry's rows are read. */
 void reads_for_parked(struct group *group);

@@ -793,6 +793,62 @@ START_TEST(answered_writes_survive_random_faults)
 }
 END_TEST
 
+/* Returns a delete of one message, a delete of a range, or an edit. Each number gives other seqs. */
+static struct blob *delete_or_edit(int form, uint64_t number)
+{
+    uint64_t seq = 10 + 20 * number;
+    if (form < 2)
+        return test_delete("c", seq, form == 0 ? seq : seq + 9);
+    return command_encode(&(struct command){
+        .kind = COMMAND_EDIT,
+        .edit = {.channel = test_channel("c"), .seq = seq, .expected_version = 1, .payload = bytes_of_string("y")}});
+}
+
+/* Returns the fewest reads that each of three nodes needs for one of several such commands. The minimum leaves out
+ * periodic work. With is_cold, each command finds the store's cache empty. */
+static uint64_t reads_for(struct world *world, node_id leader, int form, uint64_t *number, bool is_cold)
+{
+    uint64_t fewest = UINT64_MAX;
+    for (int i = 0; i < 4; i++) {
+        for (node_id id = 1; id <= 3; id++)
+            machine_slow_reads(&world->machines[id], 0, is_cold ? UINT32_MAX : 0);
+        uint64_t before = store_thread_reads();
+        raft_index index = test_commit(world, leader, 0, delete_or_edit(form, (*number)++));
+        world_run(world, 50);
+        fewest = MIN(fewest, store_thread_reads() - before);
+        for (node_id id = 1; id <= 3; id++)
+            ck_assert_uint_ge(test_state(world, id).applied_index, index);
+    }
+    return fewest / 3;
+}
+
+START_TEST(deletes_and_edits_repeat_no_reads)
+{
+    for (int form = 0; form < 3; form++) {
+        node_id leader;
+        uint64_t number = 0;
+        struct world *world = test_world(3, &leader);
+        for (int i = 0; i < 300; i++)
+            (void)test_send(world, leader, "x");
+        (void)test_commit(world, leader, 0, test_delete("c", 2, 2));
+        world_run(world, 2000);
+
+        uint64_t once = reads_for(world, leader, form, &number, /* is_cold */ false);
+        uint64_t cold = reads_for(world, leader, form, &number, /* is_cold */ true);
+        uint64_t after_cold = reads_for(world, leader, form, &number, /* is_cold */ false);
+        ck_assert_uint_gt(once, 0);
+        ck_assert_uint_le(once, 4); /* up to two seeks for deleted ranges, and the messages at the edges */
+        ck_assert_uint_eq(after_cold, once);
+
+        /* A read thread fetches the rows, and applying finds them in memory. The few other reads are the one that has
+         * missed, and that of the applied index. */
+        ck_assert_uint_gt(cold, once);
+        ck_assert_uint_le(cold, 2 * once + 3);
+        world_free(world);
+    }
+}
+END_TEST
+
 Suite *suite_three(void)
 {
     Suite *suite = UNIT_SUITE(
@@ -805,7 +861,8 @@ Suite *suite_three(void)
         a_node_with_a_slow_disk_loses_leadership, a_leader_that_stops_hands_over, an_operator_transfers_a_leadership,
         a_follower_campaigns_soon_after_its_leader_ended, a_node_with_a_damaged_log_has_no_vote,
         a_peer_gets_a_copy_instead_of_a_damaged_entry, a_node_that_returns_learns_the_leader_at_once,
-        the_same_seed_gives_the_same_run, only_members_are_served, a_turn_may_run_out_of_time_anywhere_in_an_election);
+        the_same_seed_gives_the_same_run, only_members_are_served, a_turn_may_run_out_of_time_anywhere_in_an_election,
+        deletes_and_edits_repeat_no_reads);
     TCase *random = tcase_create("random");
     tcase_set_timeout(random, 120);
     int count = (int)unit_rounds(20);
