@@ -16,7 +16,7 @@ bench-aged: all ## compare requests in a channel after a million deletes with th
 bench-limits: all $(BUILD)/tools/slow-reads.so ## measure overload, failover, slow reads and other limits (ARGS=slow-reads)
 	$(Q)$(RUN_SUITE).bench.limits $(ARGS)
 
-bench-compare: all $(BUILD)/bin/peer-bench ## compare Lethe with etcd, NATS, Redis, RabbitMQ and PostgreSQL (ARGS=--chat, --erasures); writes docs/benchmarks.md
+bench-compare: all $(BUILD)/bin/peer-bench ## compare Lethe with etcd, NATS, Redis, RabbitMQ and PostgreSQL (ARGS=--chat, --nats, --erasures); writes docs/benchmarks.md
 	$(Q)$(RUN_SUITE).bench.compare $(ARGS)
 
 bench-quick: all ## measure Lethe for two minutes, and compare with the stored results

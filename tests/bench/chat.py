@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """The part of bench-compare that plays the same chat on Lethe and on PostgreSQL, and counts what it costs them."""
+import collections
 import contextlib
 import glob
 import json
 import os
 import pwd
+import random
 import shutil
 import signal
 import statistics
@@ -14,18 +16,30 @@ import time
 
 from tests import lib
 
+from . import chart
 from .nodes import Nodes, add_cost, bytes_in, latency, machine, sentences, wait_quiet
 
 FILES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "postgresql")
 MEMORY = "1GiB"  # as in postgresql.conf
 BATCH, STEP, CLIENTS, MEASURED = 1000, 1000000, 32, 10000
-WARM_UP = {"send": 0.5, "recent": 2, "page": 2, "delete": 0.5}  # requests before the measured ones, relative to these
+ROOMS, PAGE = 200000, 50  # as in load/chat.h
+SHORT_RANGE, LONG_RANGE, LONG_CLIENTS = 100, 10000, 8
+WARM_UP = {"send": 0.5, "recent": 2, "page": 2, "delete": 0.5}  # requests before the first round, relative to a round
 KINDS = {
     "send": "single send",
+    "batch": "message in a batch",
     "recent": "page of a room's newest messages",
     "page": "page of old history",
     "delete": "delete of one message",
+    "clear": "delete of a small room, many at once",
+    "short": f"delete of a range of {SHORT_RANGE:,}",
+    "long": f"delete of a range of {LONG_RANGE:,}",
+    "across": "page across such a deleted range",
 }
+
+# Requests for the load generators. op: send, recent, page or delete. stored: the messages that the rooms have got.
+# long_rooms: the number of long rooms, if the requests are for these. ranges: a file for `lethe-bench --ranges`.
+Load = collections.namedtuple("Load", "op clients requests stored batch long_rooms ranges", defaults=(0, 1, 0, ""))
 
 
 def postgresql_folder():
@@ -41,20 +55,41 @@ class Lethe(contextlib.ExitStack):
         self.nodes = self.enter_context(Nodes(f"--storage-memory-bytes={MEMORY}", count=count))
         self.pids = self.nodes.pids()
 
-    def run(self, kind, clients, requests, stored, batch=1):
-        mix = "append" if kind == "send" else kind
-        got = self.nodes.chat("--mix", f"{mix}=100", "-c", clients, "-n", requests, "-b", batch, "--stored", stored)
-        lib.equal(got["requests"], requests, f"successful requests of {kind}")
+    def run(self, load):
+        flags = ["--mix", f"{'append' if load.op == 'send' else load.op}=100", "-c", load.clients, "-n", load.requests]
+        flags += ["-b", load.batch, "--stored", load.stored]
+        flags += ["--uniform", "--channels", load.long_rooms, "--prefix", "long-"] if load.long_rooms else []
+        flags += ["--ranges", load.ranges] if load.ranges else []
+        got = self.nodes.chat(*flags)
+        lib.equal(got["requests"], load.requests, f"successful requests of {load}")
         return {"seconds": got["seconds"], **latency(got)}
 
+    def rooms(self, names):
+        """Returns the last seq of each room, and the number of its messages."""
+        channels = [self.nodes.node(1).ask("GET", f"/v1/channels/2/{name}", expect=200).json for name in names]
+        return [(channel["last_seq"], channel["message_count"]) for channel in channels]
+
     def settle(self):
-        self.nodes.settle_tables()
+        return self.nodes.settle_tables()
 
     def end_fill(self):
         self.nodes.flush()  # or a later request would cause the flush of the batches, and its compactions
 
-    def end_size(self):
+    def before_rounds(self):
         pass
+
+    def before_cleanup(self):
+        pass
+
+    def clean_up(self):
+        """Runs a routine purge. It is due when the oldest delete is half of the deadline old."""
+
+        def is_purged():
+            return not any(self.nodes.metric(node, "erasure_pending_deletes") for node in self.nodes.nodes)
+
+        lib.check(not is_purged(), "no delete is pending, so no routine purge can begin")
+        self.nodes.set_deadline("1s")
+        lib.wait_until(is_purged, 3600, "the routine purge ends", pause=0.5)
 
     def disk_bytes(self):
         return self.nodes.disk_bytes()
@@ -138,21 +173,32 @@ class Postgresql(contextlib.ExitStack):
         self.pids.append(process.pid)
         lib.retry(lambda: self.sql("SELECT 1", number), 120, "PostgreSQL is ready")
 
-    def run(self, kind, clients, requests, stored, batch=1):
+    def run(self, load):
         flags = {
-            "op": "put" if kind == "send" else kind,
-            "clients": clients,
-            "count": requests,
-            "batch": batch,
-            "first": stored,
-            "keys": 0 if kind == "send" else stored,
+            "op": "put" if load.op == "send" else load.op,
+            "clients": load.clients,
+            "count": load.requests,
+            "batch": load.batch,
+            "first": load.stored,
+            "keys": 0 if load.op == "send" else load.stored,
+            "long_rooms": load.long_rooms,
+            "ranges": load.ranges,
         }
         print(*(f"{key}={value}" for key, value in flags.items()), file=self.pool.stdin, flush=True)
         line = self.pool.stdout.readline()
         lib.check(line, "peer-bench has failed")
         got = json.loads(line)
-        lib.equal(got["operations"], requests, f"successful requests of {kind}")
+        lib.equal(got["operations"], load.requests, f"successful requests of {load}")
         return {key: got[key] for key in ("seconds", "p50_ms", "p99_ms")}
+
+    def rooms(self, names):
+        """Returns the last seq of each room, and the number of its messages."""
+        rows = self.sql(
+            "SELECT coalesce(last_seq, 0), (SELECT count(*) FROM messages WHERE room = name) FROM "
+            f"unnest('{{{','.join(names)}}}'::text[]) WITH ORDINALITY AS given (name, place) "
+            "LEFT JOIN rooms ON room = name ORDER BY place"
+        )
+        return [tuple(map(int, row.split("|"))) for row in rows.splitlines()]
 
     def is_busy(self):
         return (
@@ -164,7 +210,7 @@ class Postgresql(contextlib.ExitStack):
         )
 
     def settle(self):
-        wait_quiet(self.pids, self.is_busy)
+        return wait_quiet(self.pids, self.is_busy)
 
     def flush(self):
         for number in range(len(self.pids)):
@@ -173,7 +219,16 @@ class Postgresql(contextlib.ExitStack):
     def end_fill(self):
         pass  # after a checkpoint, each single request would log several whole pages
 
-    def end_size(self):
+    def before_rounds(self):
+        """Puts off the vacuum until clean_up, as Lethe puts off its purge."""
+        self.sql("ALTER TABLE messages SET (autovacuum_enabled = off)")
+
+    def before_cleanup(self):
+        self.flush()
+
+    def clean_up(self):
+        self.sql("VACUUM messages")
+        self.settle()
         self.flush()
 
     def disk_bytes(self):
@@ -182,57 +237,159 @@ class Postgresql(contextlib.ExitStack):
 
 
 def per(count, total):
-    return {"cpu_us": 1e6 * total["cpu_s"] / count, "written_bytes": total["written_bytes"] / count}
+    return {
+        "cpu_us": 1e6 * total["cpu_s"] / count,
+        **{key: total[key] / count for key in ("written_bytes", "read_bytes")},
+    }
 
 
-def play(system, sizes):
-    """Fills a system to each size, and yields (size, figures by kind)."""
-    stored = batched = seconds = 0
-    batches = {}
+def lengths_of(system, rooms, is_enough):
+    """Returns the last seqs of the first of these rooms, as many as is_enough(result) needs."""
+    lengths = {}
+    for first in range(0, len(rooms), 100):
+        some = rooms[first:][:100]
+        lengths.update(zip(some, (last_seq for last_seq, _ in system.rooms([f"room-{room}" for room in some]))))
+        if is_enough(lengths):
+            break
+    return lengths
 
-    def fill(size):
-        nonlocal stored, batched, seconds
-        while stored + BATCH <= size:
-            requests = min(STEP, size - stored) // BATCH
-            seconds += system.run("send", min(4, requests), requests, stored, BATCH)["seconds"]
-            stored, batched = stored + requests * BATCH, batched + requests * BATCH
-            print(f"{time.strftime('%X')} {system.name}: {stored:,} messages", flush=True)
-        system.end_fill()
 
-    for size in sizes:
-        add_cost(batches, system.pids, lambda: fill(size), system.settle)
-        rows = {}
-        for kind in KINDS:
-            measured = min(MEASURED, max(2 * CLIENTS, size // 50))
-            for requests in (round(WARM_UP[kind] * measured), measured):  # the first run warms up
-                total = {}
-                got = add_cost(total, system.pids, lambda: system.run(kind, CLIENTS, requests, stored), system.settle)
-                stored += requests if kind == "send" else 0
-            rows[kind] = {**per(requests, total), "per_second": requests / got.pop("seconds"), **got}
-        add_cost(batches, system.pids, system.end_size, system.settle)
-        tables, logs = system.disk_bytes()
-        rows["batch"] = {
-            **per(batched, batches),
-            "per_second": batched / seconds,
-            "table_bytes": tables / stored,
-            "log_mib": logs / 2**20,
+def ranges_in(lengths, size, gap):
+    """Returns as many (room, start_seq, end_seq) of this size as the rooms have, with `gap` seqs around each."""
+    ranges = [
+        (room, start, start + size - 1)
+        for room, length in lengths.items()
+        for start in range(gap + 1, length - size - gap + 2, size + gap)
+    ]
+    random.Random(1).shuffle(ranges)
+    return ranges
+
+
+class Game:
+    """The chat on one system: fill(), then round() for each round, and end()."""
+
+    def __init__(self, system, size, rounds):
+        self.system, self.size, self.rounds = system, size, rounds
+        self.stored, self.measured = 0, min(MEASURED, max(2 * CLIENTS, size // 50))
+        self.long_rooms = max(1, size // 100000)  # each has one long range for each round
+        self.ranges = {}  # by kind: the ranges of all rounds
+
+    def cost(self, load):
+        total = {}
+        got = add_cost(total, self.system.pids, lambda: self.system.run(load), self.system.settle)
+        return {**per(load.requests, total), "per_second": load.requests / got.pop("seconds"), **got}
+
+    def store(self, count, long_rooms=0):
+        """Sends the first `count` messages in batches, and returns the seconds that it took."""
+        seconds = 0
+        for stored in range(0, count, STEP):
+            requests = min(STEP, count - stored) // BATCH
+            seconds += self.system.run(Load("send", min(4, requests), requests, stored, BATCH, long_rooms))["seconds"]
+            print(f"{time.strftime('%X')} {self.system.name}: {stored + requests * BATCH:,} messages", flush=True)
+        self.system.end_fill()
+        return seconds
+
+    def fill(self):
+        """Stores the messages, chooses the ranges to delete, and returns the figures of the batches."""
+        long_length = self.rounds * (LONG_RANGE + PAGE) + PAGE
+        self.store(-(-self.long_rooms * long_length // BATCH) * BATCH, self.long_rooms)
+        self.system.settle()
+        long_bytes, total = self.system.disk_bytes()[0], {}
+
+        self.stored = self.size // BATCH * BATCH
+        seconds = add_cost(total, self.system.pids, lambda: self.store(self.stored), self.system.settle)
+        tables, logs = self.system.disk_bytes()
+        self.system.before_rounds()
+
+        def has_enough_to_clear(lengths):
+            return sum(length > 0 for length in lengths.values()) >= self.rounds * self.measured // 5
+
+        quiet = lengths_of(self.system, range(ROOMS)[::-1], has_enough_to_clear)
+        busy = lengths_of(self.system, range(ROOMS // 2), lambda lengths: min(lengths.values()) < SHORT_RANGE)
+        self.ranges = {
+            "clear": [(room, 1, length) for room, length in quiet.items() if length > 0],
+            "short": ranges_in(busy, SHORT_RANGE, gap=10),
+            "long": ranges_in(dict.fromkeys(range(self.long_rooms), long_length), LONG_RANGE, gap=PAGE),
         }
-        yield size, rows
+        sizes = {"table_bytes": (tables - long_bytes) / self.stored, "log_mib": logs / 2**20}
+        return {**per(self.stored, total), "per_second": self.stored / seconds, **sizes}
+
+    def random_requests(self, op, requests):
+        load = Load(op, min(CLIENTS, requests), requests, self.stored)
+        self.stored += requests if op == "send" else 0
+        return load
+
+    def cost_of_list(self, op, ranges, clients, requests, long_rooms=0):
+        lib.check(ranges, "the chat is too small for the range deletes of all rounds")
+        with tempfile.NamedTemporaryFile("w", prefix="bench-ranges-") as file:
+            file.writelines(f"{room} {start} {end}\n" for room, start, end in ranges)
+            file.flush()
+            return self.cost(Load(op, min(clients, requests), requests, long_rooms=long_rooms, ranges=file.name))
+
+    def round(self, number):
+        """Returns the figures of each kind of request."""
+        rows = {}
+        for op, share in WARM_UP.items():
+            if number == 0:
+                self.cost(self.random_requests(op, round(share * self.measured)))
+            rows[op] = self.cost(self.random_requests(op, self.measured))
+
+        clear, short, long = (ranges[slice(number, None, self.rounds)] for ranges in self.ranges.values())
+        rows["clear"] = self.cost_of_list("delete", clear, CLIENTS, len(clear))
+        rows["short"] = self.cost_of_list("delete", short, CLIENTS, len(short))
+        rows["long"] = self.cost_of_list("delete", long, LONG_CLIENTS, len(long), self.long_rooms)
+        pages = [(room, start - PAGE // 2, end + PAGE // 2) for room, start, end in long]
+        rows["across"] = self.cost_of_list("page", pages, CLIENTS, self.measured // 2, self.long_rooms)
+        return rows
+
+    def check_deleted(self):
+        """Checks in a sample of the rooms that the ranges are gone. Returns how many seqs all ranges have."""
+        total = 0
+        for kind, ranges in self.ranges.items():
+            deleted = collections.Counter()
+            for room, start, end in ranges:
+                deleted[f"{'long' if kind == 'long' else 'room'}-{room}"] += end - start + 1
+            names = list(deleted)[:100]
+            for name, (last_seq, count) in zip(names, self.system.rooms(names)):
+                lib.check(count <= last_seq - deleted[name], f"{name} still has {count} of {last_seq} messages")
+            total += sum(deleted.values())
+        return total
+
+    def end(self):
+        """Returns the figures of the purge or the vacuum."""
+        total = {"range_messages": self.check_deleted()}
+        self.system.before_cleanup()
+        self.system.settle()
+        began = time.monotonic()
+        add_cost(total, self.system.pids, self.system.clean_up, self.system.settle)
+        return {**total, "seconds": time.monotonic() - began, "written_mb": total["written_bytes"] / 1e6}
 
 
-def measure(names, sizes, rounds):
-    """Returns the report, in which each system has a list of its rounds. sizes: in messages"""
-    runs = {}
-    for kind in [kind for kind in (Postgresql, Lethe) if kind.name in names] * rounds:
-        for count in (1, 3):
+def play(system, size, rounds):
+    """Returns for each kind of work a list with its figures in each round. The fill and the cleanup run once."""
+    game, figures = Game(system, size, rounds), collections.defaultdict(list)
+
+    def add(rows):
+        print(f"{time.strftime('%X')} {system.name}: {json.dumps(rows)}", flush=True)
+        for kind, row in rows.items():
+            figures[kind].append(row)
+
+    add({"batch": game.fill()})
+    for number in range(rounds):
+        add(game.round(number))
+    add({"cleanup": game.end()})
+    return figures
+
+
+def measure(names, counts, sizes, rounds):
+    """Returns the report, with a run for each number of nodes and each size. sizes: in messages"""
+    runs = [{"nodes": count, "messages": size} for count in counts for size in sizes]
+    for run in runs:
+        for kind in (kind for kind in (Postgresql, Lethe) if kind.name in names):
             with kind() as system:
-                system.start(count)
-                for size, rows in play(system, sizes):
-                    runs.setdefault((count, size), {"nodes": count, "messages": size}).setdefault(kind.name, []).append(
-                        rows
-                    )
-                    print(f"{kind.name}, {count} node(s), {size:,} messages: {json.dumps(rows)}", flush=True)
-    return {"machine": machine(), "rounds": rounds, "runs": list(runs.values())}
+                system.start(run["nodes"])
+                run[kind.name] = play(system, run["messages"], rounds)
+    return {"machine": machine(), "rounds": rounds, "runs": runs}
 
 
 def with_spread(values):
@@ -246,10 +403,14 @@ def with_spread(values):
     return middle + f" ({lowest} to {highest})" * (lowest != highest)
 
 
+def values_of(run, name, kind, key):
+    return [row[key] for row in run.get(name, {}).get(kind, [])]
+
+
 def ratio(run, kind, key):
-    """Lethe's median divided by that of PostgreSQL, or None if the run lacks one of the two systems."""
-    own, other = ([figures[kind][key] for figures in run.get(name, [])] for name in ("lethe", "postgresql"))
-    return statistics.median(own) / statistics.median(other) if own and other else None
+    """Lethe's median divided by that of PostgreSQL, or None if the run lacks a system or the divisor is 0."""
+    own, other = (values_of(run, name, kind, key) for name in ("lethe", "postgresql"))
+    return statistics.median(own) / statistics.median(other) if own and other and statistics.median(other) else None
 
 
 def ratio_range(ratios):
@@ -261,55 +422,54 @@ def nodes_text(count):
     return "1 node" if count == 1 else f"{count} nodes"
 
 
-def table(run, is_quiet):
-    rows = [
-        ("batch", "cpu_us", "CPU time for a message in a batch, µs"),
-        ("batch", "written_bytes", "bytes written for a message in a batch"),
-        ("batch", "table_bytes", "bytes that a message takes on one node, with indexes"),
-        ("batch", "log_mib", "write-ahead and replication logs of one node, MiB"),
-    ]
-    rows += [(kind, "cpu_us", f"CPU time for a {title}, µs") for kind, title in KINDS.items()]
-    if is_quiet:
-        rows += [("batch", "per_second", "messages per second in batches")]
-        rows += [(kind, "per_second", f"{title}: per second") for kind, title in KINDS.items()]
-    lines = [
-        "",
-        f"| {nodes_text(run['nodes'])}, {run['messages']:,} messages | Lethe | PostgreSQL | Lethe / PostgreSQL |",
-        "|---|--:|--:|--:|",
-    ]
+def table(run, heading, rows):
+    lines = ["", f"| {heading} | Lethe | PostgreSQL | Lethe / PostgreSQL |", "|---|--:|--:|--:|"]
     for kind, key, title in rows:
-        own, other = ([figures[kind][key] for figures in run.get(name, [])] for name in ("lethe", "postgresql"))
-        relative = ratio_range([ratio(run, kind, key)]) if own and other else "–"
+        own, other = (values_of(run, name, kind, key) for name in ("lethe", "postgresql"))
+        relative = "–" if ratio(run, kind, key) is None else chart.times(ratio(run, kind, key))
         lines.append(f"| {title} | {with_spread(own)} | {with_spread(other)} | {relative} |")
     return lines
 
 
-def result_lines(report):
-    """The ratios in brief, for the top of the page. There are none unless both systems were measured."""
-    runs = [run for run in report["runs"] if "lethe" in run and "postgresql" in run]
-    if not runs:
-        return []
+def run_text(run):
+    return f"{nodes_text(run['nodes'])}, {run['messages']:,} messages"
 
-    counts = sorted({run["nodes"] for run in runs})
-    sizes = " and ".join(f"{size:,}" for size in sorted({run["messages"] for run in runs}))
-    lines = [
-        "**A chat, [compared with PostgreSQL](#a-chat-compared-with-postgresql).** The table divides the cost in Lethe",
-        "by that in PostgreSQL, so below 1 Lethe is cheaper.",
-        f"Each cell covers the results for stores of {sizes} messages.",
-        "",
-        f"| Lethe / PostgreSQL | {' | '.join(map(nodes_text, counts))} |",
-        "|---" + "|--:" * len(counts) + "|",
-    ]
-    rows = [(kind, "cpu_us", f"CPU time for a {title}") for kind, title in KINDS.items()]
-    rows += [
-        ("batch", "cpu_us", "CPU time for a message in a batch"),
+
+def tables(run):
+    sizes = [
         ("batch", "written_bytes", "bytes written for a message in a batch"),
-        ("batch", "table_bytes", "disk space for a message"),
+        ("delete", "read_bytes", "bytes read from the disk for a delete of one message"),
+        ("batch", "table_bytes", "bytes that a message takes on one node, with indexes"),
+        ("batch", "log_mib", "write-ahead and replication logs of one node, MiB"),
     ]
-    for kind, key, title in rows:
-        cells = [ratio_range([ratio(run, kind, key) for run in runs if run["nodes"] == count]) for count in counts]
-        lines.append(f"| {title} | {' | '.join(cells)} |")
-    return lines + [""]
+    cleanup = [
+        ("cleanup", "cpu_s", "CPU time, seconds"),
+        ("cleanup", "written_mb", "MB written"),
+        ("cleanup", "seconds", "duration, seconds"),
+    ]
+    deleted = max(
+        row["range_messages"] for name in ("lethe", "postgresql") for row in run.get(name, {}).get("cleanup", [])
+    )
+    return [
+        "",
+        f"**{run_text(run)}.** The deletes of rooms and ranges cover {deleted:,} messages in all.",
+        *table(run, "per second", [(kind, "per_second", title) for kind, title in KINDS.items()]),
+        *table(run, "CPU time, µs", [(kind, "cpu_us", title) for kind, title in KINDS.items()]),
+        *table(run, "disk", sizes),
+        *table(run, "the later purge or vacuum", cleanup),
+    ]
+
+
+def chart_groups(report):
+    """For chart.draw: the last run, which has the most nodes and messages, if it has both systems."""
+    run = report["runs"][-1]
+    if "lethe" not in run or "postgresql" not in run:
+        return []
+    rows = [(title, ratio(run, kind, "per_second"), ratio(run, kind, "cpu_us")) for kind, title in KINDS.items()]
+    rows.append(
+        ("the later purge, against VACUUM", 1 / ratio(run, "cleanup", "seconds"), ratio(run, "cleanup", "cpu_s"))
+    )
+    return [(f"PostgreSQL: a chat, {run_text(run)}", rows)]
 
 
 METHOD = f"""\
@@ -317,20 +477,25 @@ Both systems get the same messages, those of the load generator `lethe-bench cha
 writers each. Some rooms are busy: a thousandth of them gets a tenth of the messages. A message has about 70 bytes of
 text, and an id of 32 hex digits by which a retry is recognized. Both systems keep a record of each delete.
 
-For each size of the store, the benchmark has two steps:
+The benchmark has three steps:
 
-1. Four clients fill the store with batches of 1,000 messages over all rooms.
-2. {CLIENTS} clients send single messages, read pages of up to 50 messages, and delete: up to {MEASURED:,} requests of
-   each kind. Each measurement begins after a warm-up, when the system has finished its background work.
+1. Four clients fill the store with batches of 1,000 messages over all rooms. Before that, a few additional rooms get
+   the messages for the ranges of 10,000. The size of the store does not include these.
+2. In each round, {CLIENTS} clients make up to {MEASURED:,} requests of each kind, and {LONG_CLIENTS} clients delete the
+   ranges of 10,000. The ranges of 100 are spread over the busy rooms. A page has up to 50 messages. Each measurement
+   begins when the system has finished its background work.
+3. Lethe runs one routine purge, and PostgreSQL one `VACUUM` with a checkpoint. They do not achieve the same: after the
+   purge no file has the deleted text, but [after `VACUUM` some do](#an-erasure-in-postgresql).
 
 PostgreSQL gets prepared statements over persistent connections, with one round trip for each request. Its schema,
 statements and settings are in `tests/bench/postgresql`. With three nodes, it has two standbys, of which one must have
-synced each commit. Its clients ask the primary, and those of Lethe ask any node. Each node has {MEMORY[:-3]} GiB for
-its caches, and the machine has more memory than the files need.
+synced each commit. Its clients ask the primary, and those of Lethe ask the leader of the room once they know it. Each
+node has {MEMORY[:-3]} GiB for its caches.
 
-CPU time and bytes written are sums over all nodes. They include background work: the merging of data files in Lethe,
-and autovacuum and delayed writes in PostgreSQL. The cost of a delete does not include removing its bytes from the
-files, which happens much later.
+CPU time and bytes written are sums over all nodes. They include the background work that falls into a measurement, such
+as the merging of data files in Lethe. The cost of a delete does not include step 3. So autovacuum is off for the
+messages in step 2, and PostgreSQL's page across a deleted range passes dead index entries. The checkpoint that
+PostgreSQL owes for steps 1 and 2 is not counted.
 """
 
 
@@ -339,16 +504,19 @@ def page_lines(report):
     if report["rounds"] == 1:
         lines.append("Each figure was measured once.")
     else:
-        lines.append(f"The figures are medians of {report['rounds']} rounds, with their range in parentheses.")
+        lines.append("Steps 1 and 3 ran once.")
+        lines.append(f"The other figures are medians of {report['rounds']} rounds, with their range in parentheses.")
 
     for run in report["runs"]:
-        lines += table(run, report["is_quiet"])
+        lines += tables(run)
     return lines + [""]
 
 
 def origin_lines(title, origin, *notes):
     """Says where and how the figures of a section were measured."""
     items = [f"Machine: {origin['machine']}", f"Command: `{origin['command']}`", *notes]
+    if "others_percent" in origin:
+        items.append(f"CPU time of the machine used by other programs and the kernel: {origin['others_percent']:.0f} %")
     if not origin.get("is_quiet", True):
         items.append("Other programs ran on the machine, so times are less reliable than byte counts")
     return [f"{title}:", "", *(f"- {item}" for item in items), ""]

@@ -2,7 +2,9 @@
 """bench-compare: compares Lethe with other systems for similar work on this machine.
 
     python3 -m tests.bench.compare [--install] [--only lethe,etcd,...] [--rounds N] [--seconds N] [--output FILE]
-    python3 -m tests.bench.compare --chat [--millions 1,4] [--rounds N] [--busy] [--only lethe] [--output FILE]
+    python3 -m tests.bench.compare --chat [--nodes 1,3] [--millions 1,4] [--rounds N] [--busy] [--only lethe]
+                                   [--output FILE]
+    python3 -m tests.bench.compare --nats [--rounds N] [--seconds N] [--busy] [--output FILE]
     python3 -m tests.bench.compare --erasures [--gb 2,9] [--parts PART,...] [--count N] [--blocked N] [--stores DIR]
                                    [--busy] [--output FILE]
     python3 -m tests.bench.compare --quick      measure only Lethe for two minutes, and compare with the stored results
@@ -12,11 +14,13 @@ Starts three nodes of a system on loopback, with data in a temporary folder, run
 continues with the next system. The results are medians of --rounds (default: 3). The other systems are Debian
 packages; --install installs missing ones, otherwise they are skipped. Nothing else should run on the machine.
 
-Writes the page docs/benchmarks.md, and stores its figures in tests/bench/results/benchmarks.json. A page with another
---output keeps its figures beside it, such as trial.json for trial.md, and leaves the stored ones alone.
+Writes the page docs/benchmarks.md with its chart, and stores its figures in tests/bench/results/benchmarks.json. A page
+with another --output keeps both beside it, such as trial.json for trial.md, and leaves the stored ones alone.
 
---chat compares Lethe with PostgreSQL instead, with the workload of `lethe-bench chat`: on one node and on three, at the
-sizes of --millions. It counts CPU time and bytes, which hardly change if other programs run; say so with --busy.
+--chat compares Lethe with PostgreSQL instead, with the workload of `lethe-bench chat`. It fills a store for each of
+--nodes and --millions, and runs all rounds on it. If other programs run on the machine, say so with --busy.
+
+--nats compares sends with the NATS of Debian testing, with and without its syncs.
 
 --erasures erases users beside steady sends on one node, and counts the bytes written. --parts selects from these:
 
@@ -45,12 +49,15 @@ import tempfile
 
 from tests import lib
 
-from . import chat, erasure_page, erasures, restore_page, sick_page
+from . import chart, chat, erasure_page, erasures, restore_page, sick_page
 from .nodes import Nodes, latency, machine, resident_mib, stat_of
 
 PAGE = os.path.join(lib.ROOT, "docs", "benchmarks.md")
 STORED_RESULTS = os.path.join(lib.ROOT, "tests", "bench", "results", "benchmarks.json")
-PACKAGES = {"etcd": "etcd-server", "nats": "nats-server", "redis": "redis-server", "rabbitmq": "rabbitmq-server"}
+PACKAGES = {"etcd": "etcd-server", "redis": "redis-server", "rabbitmq": "rabbitmq-server"}
+NATS_SERVER = os.path.join(
+    os.environ.get("SERVERS", os.path.join(lib.ROOT, "build", "servers")), "usr/sbin/nats-server"
+)
 
 
 def free_ports(count):
@@ -185,10 +192,17 @@ class Etcd(Cluster):
         yield "delete-10k", bench(op="delete", clients=1, first=50000000, page=10000, count=6)
 
 
+class LetheBesideNats(Lethe):
+    def measure(self):
+        for clients in (1, 64, 256):
+            yield f"put-{clients}", self.run("single", "-c", clients)
+        yield "bulk", self.run("batch", "-c", "16", "-b", "100", unit="messages_per_s")
+
+
 class Nats(Cluster):
     name = protocol = "nats"
-    durability = "a majority has the write in memory; JetStream syncs to disk every 2 minutes"
-    settings = "one stream in files, three replicas, no limits; clients ask any node"
+    title = "NATS with its defaults: replies before it syncs"
+    STREAMS = (1, 4, 16)
 
     def start(self):
         ports = free_ports(6)
@@ -198,50 +212,47 @@ class Nats(Cluster):
             with open(path, "w", encoding="ascii") as file:
                 file.write(
                     f'server_name: n{i}\nlisten: "127.0.0.1:{self.ports[i]}"\n'
-                    f'jetstream {{ store_dir: "{self.folder}/{i}" }}\n'
+                    f'jetstream {{\nstore_dir: "{self.folder}/{i}"\n{self.settings}\n}}\n'
                     f'cluster {{ name: bench, listen: "127.0.0.1:{routes[i]}", routes: ['
                     + ", ".join(f'"nats://127.0.0.1:{port}"' for port in routes)
                     + "] }\n"
                 )
-            self.spawn(["nats-server", "-c", path])
-        self.wait(self.make_stream, 90)
+            self.spawn([NATS_SERVER, "-c", path])
+        for number in range(max(self.STREAMS)):
+            stream = {"name": f"S{number}", "subjects": [f"bench.{number}.*"], "num_replicas": 3, "storage": "file"}
+            self.wait(
+                lambda stream=stream: "config" in self.ask(f"STREAM.CREATE.{stream['name']}", json.dumps(stream)), 90
+            )
 
-    def make_stream(self):
-        """Creates a stream with three replicas for bench.*"""
-        with socket.create_connection(("127.0.0.1", self.ports[0]), 5) as link:
-            link.settimeout(10)
-            stream = json.dumps(
-                {
-                    "name": "BENCH",
-                    "subjects": ["bench.*"],
-                    "num_replicas": 3,
-                    "storage": "file",
-                    "retention": "limits",
-                    "max_msgs": -1,
-                    "max_bytes": -1,
-                }
-            )
+    def ask(self, subject, body=""):
+        """Returns the answer of JetStream's API, which is empty as long as nobody serves the subject."""
+        with socket.create_connection(("127.0.0.1", self.ports[0]), 2) as link, link.makefile("rb") as lines:
             link.sendall(
-                b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB made 1\r\n'
-                + f"PUB $JS.API.STREAM.CREATE.BENCH made {len(stream)}\r\n{stream}\r\n".encode()
+                b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB answer 1\r\n'
+                + f"PUB $JS.API.{subject} answer {len(body)}\r\n{body}\r\n".encode()
             )
-            text = b""
-            while b"\r\nMSG" not in text and b"\r\nHMSG" not in text or not text.endswith(b"}\r\n"):
-                piece = link.recv(65536)
-                if not piece:
-                    return False
-                text += piece
-                if b" 503" in text:
-                    return False
-            return b'"did_create":true' in text or b"already in use" in text
+            head = next((line for line in lines if line.startswith((b"MSG", b"HMSG"))), b"")
+            return json.loads(lines.read(int(head.split()[-1]))) if head.startswith(b"MSG") else {}
+
+    def leader_port(self, stream):
+        def leader():
+            return self.ask(f"STREAM.INFO.S{stream}").get("cluster", {}).get("leader")
+
+        return self.ports[int(lib.retry(leader, 60, "the stream has a leader")[1:])]
 
     def measure(self):
-        bench = lambda **flags: self.peer_bench(self.ports, **flags)  # noqa: E731
-        yield "put-1", bench(clients=1)
-        yield "put-64", bench(clients=64)
-        yield "put-256", bench(clients=256)
-        yield "put-1k-256", bench(clients=256, size=1024)
-        yield "bulk", bench(clients=16, window=100)
+        """Yields each workload for each number of streams. A client sends to the leader of its stream."""
+        workloads = [(f"put-{clients}", clients, 1) for clients in (1, 64, 256)] + [("bulk", 16, 100)]
+        for row, clients, window in workloads:
+            for streams in (count for count in self.STREAMS if count <= clients):
+                ports = [self.leader_port(stream) for stream in range(streams)]
+                yield f"{row}/{streams}", self.peer_bench(ports, clients=clients, window=window, streams=streams)
+
+
+class SyncingNats(Nats):
+    name = "nats-sync"
+    title = "NATS with sync_interval: always"
+    settings = "sync_interval: always"
 
 
 class Redis(Cluster):
@@ -348,7 +359,7 @@ class Rabbitmq(Cluster):
         yield "bulk", bench(clients=16, window=100)
 
 
-SYSTEMS = (Lethe, Etcd, Rabbitmq, Nats, Redis)
+SYSTEMS = (Lethe, Etcd, Rabbitmq, Redis)
 SINGLE_SENDS = ("put-1", "put-64", "put-256", "put-1k-256")
 ROWS = (
     ("put-1", "one message of 128 B per request, 1 client"),
@@ -392,6 +403,22 @@ def stolen():
 
 def stolen_percent(before, after):
     return 100 * (after[0] - before[0]) / max(1, after[1] - before[1])
+
+
+def cpu_times():
+    """In seconds: the CPU time that the machine has offered, and the part that neither idled nor went to this program
+    and its ended children."""
+    with open("/proc/stat", encoding="ascii") as file:
+        user, nice, system, *others = (int(word) / os.sysconf("SC_CLK_TCK") for word in file.readline().split()[1:9])
+    _, _, interrupts, soft_interrupts, steal = others
+    busy = user + nice + system + interrupts + soft_interrupts + steal
+    return user + nice + system + sum(others), busy - sum(os.times()[:4])
+
+
+def others_percent(began):
+    """The share of the CPU time that other programs and the kernel's threads have used since cpu_times()."""
+    offered, used = (now - then for now, then in zip(cpu_times(), began))
+    return max(0, 100 * used / offered)
 
 
 def medians(runs):
@@ -455,7 +482,7 @@ def rates_result_lines(report):
 
     rates = {row: got["lethe"][row]["per_second"] for row in SINGLE_SENDS}
     lines = [
-        "**Single sends, [compared with other systems](#few-channels-compared-with-etcd-rabbitmq-nats-and-redis).**",
+        "**Single sends, [compared with other systems](#few-channels-compared-with-etcd-rabbitmq-and-redis).**",
         f"Three nodes of Lethe on one machine store {rates['put-1']:,.0f} messages a second for one client, and",
         f"{rates['put-256']:,.0f} for 256 clients. Lethe replies when {Lethe.durability}.",
         "",
@@ -480,7 +507,7 @@ def rates_result_lines(report):
 ABOUT_WORKLOADS = """\
 The systems do not all do the same work:
 
-- NATS and Redis promise less with a reply, as the last column shows.
+- Redis promises less with a reply, as the last column shows.
 - Lethe and etcd get HTTP and JSON. The others get their own protocols.
 - In *bulk writes*, Lethe gets batches of 100 messages, as one JSON document or as one line for each message (NDJSON).
   The other systems get single messages, 100 at a time on each connection. The rates count messages.
@@ -494,7 +521,7 @@ def rates_lines(report):
     got = report["medians"]
     names = [system.name for system in SYSTEMS if system.name in got]
     lines = [
-        "## Few channels, compared with etcd, RabbitMQ, NATS and Redis",
+        "## Few channels, compared with etcd, RabbitMQ and Redis",
         "",
         "This comparison runs three nodes of a system and the load generator on one machine, one system at a time.",
         f"The results are medians of {report['rounds']} rounds of {report['seconds']} seconds.",
@@ -541,6 +568,59 @@ def rates_lines(report):
     return lines
 
 
+NATS_ROWS = {
+    "put-1": "single send, 1 client",
+    "put-64": "single send, 64 clients",
+    "put-256": "single send, 256 clients",
+    "bulk": "bulk writes, 16 clients",
+}
+ABOUT_NATS = """\
+## Sends, compared with NATS
+
+Both systems have three nodes on one machine, and store messages of 128 bytes in 64 channels or subjects. Lethe replies
+when a majority has synced the write to disk. NATS JetStream does so with `sync_interval: always`. By default it syncs
+every two minutes, so a power cut can lose acknowledged messages.
+
+NATS gets its own protocol, and Lethe gets HTTP and JSON. Each client sends to the leader of its stream or channel. In
+*bulk writes*, Lethe gets batches of 100 messages, and NATS gets 100 messages at a time on each connection. NATS is
+measured with 1, 4 and 16 streams, and the tables have its best result.
+"""
+
+
+def nats_rates(report, name, key):
+    return [one["per_second"] for one in report["runs"][name][key]]
+
+
+def best_of_nats(report, system, row):
+    """Returns the number of streams with the highest median, its rates, and Lethe's median divided by theirs."""
+    keys = [key for key in report["runs"][system.name] if key.startswith(f"{row}/")]
+    best = max(keys, key=lambda key: statistics.median(nats_rates(report, system.name, key)))
+    rates = nats_rates(report, system.name, best)
+    return best.split("/")[1], rates, statistics.median(nats_rates(report, "lethe", row)) / statistics.median(rates)
+
+
+def nats_chart_groups(report):
+    return [
+        (system.title, [(title, best_of_nats(report, system, row)[2], None) for row, title in NATS_ROWS.items()])
+        for system in (SyncingNats, Nats)
+    ]
+
+
+def nats_lines(report):
+    lines = [
+        ABOUT_NATS,
+        f"The figures are messages per second: medians of {report['rounds']} rounds of {report['seconds']} seconds,"
+        " with their range in parentheses.",
+    ]
+    for system in (SyncingNats, Nats):
+        lines += ["", f"| {system.title} | Lethe | NATS | streams | Lethe / NATS |", "|---|--:|--:|--:|--:|"]
+        for row, title in NATS_ROWS.items():
+            streams, rates, ratio = best_of_nats(report, system, row)
+            own = chat.with_spread(nats_rates(report, "lethe", row))
+            lines.append(f"| {title} | {own} | {chat.with_spread(rates)} | {streams} | {chart.times(ratio)} |")
+    return lines + [""]
+
+
 def is_same_path(one, other):
     return os.path.realpath(one) == os.path.realpath(other)
 
@@ -558,10 +638,10 @@ def stored_results(page):
     return {}
 
 
-INTRODUCTION = """\
-This page shows what Lethe costs in CPU time and disk writes, and how its speed compares with other systems. The results
-come first, and the later sections have the methods and the details. Your machine will give other rates, so look at the
-ratios.
+ABOUT_CHART = """\
+The chart divides Lethe's figures by those of [PostgreSQL](#a-chat-compared-with-postgresql) and of
+[NATS](#sends-compared-with-nats). All nodes and the clients share [one machine](#how-the-benchmarks-ran). Yours will
+give other rates, so look at the ratios.
 """
 ABOUT_ORIGINS = """\
 ## How the benchmarks ran
@@ -575,8 +655,9 @@ HOW_TO_REPEAT = """\
 Each of these commands measures one section, and writes this page anew:
 
 - `make bench-compare ARGS=--chat`: the comparison with PostgreSQL.
+- `make bench-compare ARGS=--nats`: the comparison with NATS.
 - `make bench-compare ARGS=--erasures`: the erasures.
-- `make bench-compare`: the comparison with etcd, RabbitMQ, NATS and Redis.
+- `make bench-compare`: the comparison with etcd, RabbitMQ and Redis.
 - `make bench-sick`: the sick node.
 - `make bench-restore`: the restore in parts. `ARGS=--gb=10` sets its size.
 
@@ -585,13 +666,37 @@ To write to another file instead, add `--output FILE` to `ARGS`. All figures are
 """
 
 
+def chart_lines(page, groups):
+    """Draws the chart, and returns the beginning of the page: the chart, and the rows in which Lethe loses."""
+    if not groups:
+        return []
+    name = os.path.splitext(os.path.basename(page))[0] + ".svg"
+    link = f"images/{name}" if is_same_path(page, PAGE) else name
+    chart.draw(os.path.join(os.path.dirname(os.path.abspath(page)), link), groups)
+
+    losses = [
+        f"- {heading.split(':')[0]}, {title}: {chart.times(rate)} the rate"
+        + ("" if cpu is None else f", and {chart.times(cpu)} the CPU time")
+        for heading, rows in groups
+        for title, rate, cpu in rows
+        if rate < 1 or (cpu or 0) > 1
+    ]
+    verdict = ["**Where Lethe loses:**", "", *losses, ""] if losses else []
+    return [f"![{chart.TITLE}]({link})", "", ABOUT_CHART, *verdict]
+
+
 def write_page(path, report):
     """Writes the results in brief, and then a section for each comparison that the report has."""
-    results, sections, origins = [], [], [ABOUT_ORIGINS]
+    groups, results, sections, origins = [], [], [], [ABOUT_ORIGINS]
     if "chat" in report:
-        results += chat.result_lines(report["chat"])
+        groups += chat.chart_groups(report["chat"])
         sections += chat.page_lines(report["chat"])
         origins += chat.origin_lines("The chat", report["chat"], f"Versions: {report['chat']['versions']}")
+    if "nats" in report:
+        groups += nats_chart_groups(report["nats"])
+        sections += nats_lines(report["nats"])
+        versions = f"Versions: {report['nats']['versions']}"
+        origins += chat.origin_lines("The comparison with NATS", report["nats"], versions)
     if "erasures" in report:
         results += erasure_page.result_lines(report["erasures"])
         sections += erasure_page.page_lines(report["erasures"])
@@ -601,7 +706,7 @@ def write_page(path, report):
         sections += rates_lines(report)
         steal = ", ".join(f"{percent:.0f} %" for percent in report["steal_percent"])
         note = f"CPU time used by other virtual machines, per round: {steal}"
-        origins += chat.origin_lines("The comparison with etcd, RabbitMQ, NATS and Redis", report, note)
+        origins += chat.origin_lines("The comparison with etcd, RabbitMQ and Redis", report, note)
     if "sick" in report:
         sections += sick_page.page_lines(report["sick"], os.path.dirname(os.path.abspath(path)))
         origins += chat.origin_lines("The sick node", report["sick"], f"Versions: {report['sick']['versions']}")
@@ -610,7 +715,9 @@ def write_page(path, report):
         origins += chat.origin_lines("The restore", report["restore"], f"Version: {report['restore']['versions']}")
 
     with open(path, "w", encoding="utf8") as file:
-        file.write("\n".join(["# Benchmarks", "", INTRODUCTION, *results, *sections, *origins, HOW_TO_REPEAT]))
+        file.write(
+            "\n".join(["# Benchmarks", "", *chart_lines(path, groups), *results, *sections, *origins, HOW_TO_REPEAT])
+        )
     print(f"wrote {path}")
 
 
@@ -647,13 +754,50 @@ def conditions(options, flags, has_postgresql):
 
 
 def compare_chat(options):
-    flags = f"--chat --millions {options.millions} --rounds {options.rounds}"
+    flags = f"--chat --nodes {options.nodes} --millions {options.millions} --rounds {options.rounds}"
     report = conditions(options, flags, "postgresql" in options.only.split(","))
     sizes = sorted(round(float(word) * 1e6) for word in options.millions.split(","))
-    report.update(chat.measure(options.only.split(","), sizes, options.rounds))
+    counts, began = sorted(map(int, options.nodes.split(","))), cpu_times()
+    report.update(chat.measure(options.only.split(","), counts, sizes, options.rounds))
+    report["others_percent"] = others_percent(began)
     for run in report["runs"]:
-        print("\n".join(chat.table(run, report["is_quiet"])))
+        print("\n".join(chat.tables(run)))
     save(options.output, {"chat": report})
+    return 0
+
+
+def measure_rounds(systems, rounds, seconds):
+    """Returns the figures of each round by system and row, each system's memory, and each round's stolen time."""
+    runs, memory, steal = {s.name: {} for s in systems}, {}, []
+    for number in range(rounds):
+        before = stolen()
+        for system in systems:
+            with system(seconds) as cluster:
+                cluster.start()
+                for row, figures in cluster.measure():
+                    runs[system.name].setdefault(row, []).append(figures)
+                    print(
+                        f"round {number + 1}  {system.name:9} {row:12} {figures['per_second']:>11,.0f}/s  "
+                        f"p50 {figures['p50_ms']:.2f} ms  p99 {figures['p99_ms']:.2f} ms",
+                        flush=True,
+                    )
+                memory[system.name] = cluster.memory_mib()
+        steal.append(stolen_percent(before, stolen()))
+        print(f"round {number + 1}  the host used {steal[-1]:.0f} % of the CPU time for other machines", flush=True)
+    return runs, memory, steal
+
+
+def compare_nats(options):
+    if not os.path.exists(NATS_SERVER):
+        raise SystemExit("bench-compare: NATS is missing; run scripts/install-deps nats")
+    report = conditions(options, f"--nats --rounds {options.rounds} --seconds {options.seconds}", False)
+    report["versions"] += f", {version_of([NATS_SERVER, '--version'])}"
+    began = cpu_times()
+    report["runs"] = measure_rounds((LetheBesideNats, SyncingNats, Nats), options.rounds, options.seconds)[0]
+    report.update(machine=machine(), rounds=options.rounds, seconds=options.seconds)
+    report["others_percent"] = others_percent(began)
+    print("\n".join(nats_lines(report)[1:]))
+    save(options.output, {"nats": report})
     return 0
 
 
@@ -725,7 +869,9 @@ def main():
     parser.add_argument("--page", action="store_true", help="write the page from its stored results; measure nothing")
     parser.add_argument("--quick", action="store_true", help="measure only Lethe, and compare with the stored results")
     parser.add_argument("--chat", action="store_true", help="compare the costs of a chat with PostgreSQL")
-    parser.add_argument("--millions", default="1,4", help="--chat: numbers of messages (default: 1,4)")
+    parser.add_argument("--nodes", default="3", help="--chat: numbers of nodes (default: 3)")
+    parser.add_argument("--millions", default="4", help="--chat: numbers of messages (default: 4)")
+    parser.add_argument("--nats", action="store_true", help="compare the rates of sends with NATS")
     parser.add_argument("--erasures", action="store_true", help="measure the costs of erasures beside sends")
     parser.add_argument("--gb", default="2,9", help="--erasures: sizes of the store (default: 2,9)")
     parser.add_argument(
@@ -743,7 +889,9 @@ def main():
     parser.add_argument(
         "--stores", help="--erasures: keep the filled stores in this folder below $TMPDIR, and use them again"
     )
-    parser.add_argument("--busy", action="store_true", help="--chat, --erasures: other programs run on the machine")
+    parser.add_argument(
+        "--busy", action="store_true", help="--chat, --nats, --erasures: other programs run on the machine"
+    )
     options = parser.parse_args()
     if not is_same_path(options.output, PAGE) and is_same_path(json_path(options.output), STORED_RESULTS):
         parser.error("the figures of this --output would replace the stored results; choose another name")
@@ -754,7 +902,13 @@ def main():
         return quick(options.seconds)
     wanted = options.only.split(",")
     if options.install and wanted != ["lethe"]:
-        subprocess.run([os.path.join(lib.ROOT, "scripts", "install-deps"), "bench"], check=True)
+        subprocess.run(
+            [os.path.join(lib.ROOT, "scripts", "install-deps"), "nats" if options.nats else "bench"],
+            check=True,
+            cwd=lib.ROOT,
+        )
+    if options.nats:
+        return compare_nats(options)
     if options.chat:
         return compare_chat(options)
     if options.erasures:
@@ -765,7 +919,6 @@ def main():
             "rabbitmq": "/usr/lib/rabbitmq/bin/rabbitmq-server",
             "lethe": lib.LETHED,
             "etcd": "etcd",
-            "nats": "nats-server",
             "redis": "redis-server",
         }[system.name]
         if system.name not in wanted:
@@ -774,22 +927,7 @@ def main():
             print(f"SKIP {system.name}: {program} is not installed (see --install)", flush=True)
             continue
         systems.append(system)
-    runs, memory, steal = {s.name: {} for s in systems}, {}, []
-    for number in range(options.rounds):
-        before = stolen()
-        for system in systems:
-            with system(options.seconds) as cluster:
-                cluster.start()
-                for row, figures in cluster.measure():
-                    runs[system.name].setdefault(row, []).append(figures)
-                    print(
-                        f"round {number + 1}  {system.name:9} {row:12} {figures['per_second']:>11,.0f}/s  "
-                        f"p50 {figures['p50_ms']:.2f} ms  p99 {figures['p99_ms']:.2f} ms",
-                        flush=True,
-                    )
-                memory[system.name] = cluster.memory_mib()
-        steal.append(stolen_percent(before, stolen()))
-        print(f"round {number + 1}  the host used {steal[-1]:.0f} % of the CPU time for other machines", flush=True)
+    runs, memory, steal = measure_rounds(systems, options.rounds, options.seconds)
     report = {
         "machine": machine(),
         "command": f"python3 -m tests.bench.compare --rounds {options.rounds} --seconds {options.seconds}"

@@ -227,11 +227,6 @@ class Run:
             sleep_until(asked + PERIOD_S)
         return {"erasures": len(waits), "wait_s": statistics.mean(waits), "longest_wait_s": max(waits)}
 
-    def set_deadline(self, deadline):
-        self.node.settings["erasure"] = {"deadline": deadline}
-        self.node.write_config()
-        self.node.process.send_signal(signal.SIGHUP)
-
     def count_files(self):
         return {
             "gb": self.store.table_bytes() / GB,
@@ -253,9 +248,9 @@ class Run:
         # again at once, or a second purge would follow the first.
         oldest_s = self.metric("erasure_oldest_pending_timestamp_seconds")
         lib.check(oldest_s > 0, "no delete is pending, so no routine purge can begin")
-        self.set_deadline(f"{max(1, int(1.9 * (time.time() - oldest_s)))}s")
+        self.store.set_deadline(f"{max(1, int(1.9 * (time.time() - oldest_s)))}s")
         lib.wait_until(lambda: logged(ROUTINE_BEGINS), 120, "a routine purge begins")
-        self.set_deadline(USUAL_DEADLINE)
+        self.store.set_deadline(USUAL_DEADLINE)
 
         if with_erasures:
             figures.update(self.erase_each_period(self.erase_user, lambda done: done == 0 or not logged(ROUTINE_ENDS)))
@@ -403,7 +398,7 @@ def erase_in_postgresql(messages):
     with chat.Postgresql() as server:
         server.start(1, long_sentences(TEXT_BYTES))
         secret = base64.b32encode(os.urandom(40)).decode()
-        server.run("send", 4, messages // BATCH, 0, BATCH)
+        server.run(chat.Load("send", 4, messages // BATCH, batch=BATCH))
         server.sql(
             "INSERT INTO messages (room, seq, from_uid, client_msg_no, payload) VALUES ('secret', 1, 'ann', '1',"
             f" '{secret}')"

@@ -5,6 +5,7 @@ import functools
 import json
 import os
 import platform
+import signal
 import subprocess
 import tempfile
 import time
@@ -16,6 +17,7 @@ os.environ["LETHE_CORE_FILES"] = "1"  # otherwise only root can use perf, and re
 DISK_BATCHES = os.environ.setdefault(
     "LETHE_STORAGE_DISK_BATCHES", "loop" if len(os.sched_getaffinity(0)) <= 4 else "thread"
 )
+LAG_S, QUIET_S = 0.1, 0.5  # wait_quiet lets replicas apply the last requests, and then watches the servers
 
 
 class Nodes(lib.TemporaryCluster):
@@ -61,7 +63,7 @@ class Nodes(lib.TemporaryCluster):
 
     def settle_tables(self):
         """Waits until flushes and compactions have ended."""
-        wait_quiet(
+        return wait_quiet(
             self.pids(),
             lambda: any(
                 self.metric(node, "rocksdb_" + name)
@@ -74,6 +76,13 @@ class Nodes(lib.TemporaryCluster):
         """Has the nodes write their memtables to tables."""
         for node in self.nodes:
             self.wait_saved(node, 900)
+
+    def set_deadline(self, deadline):
+        """Changes the option erasure.deadline of the running nodes."""
+        for node in self.nodes:
+            node.settings["erasure"] = {"deadline": deadline}
+            node.write_config()
+            node.process.send_signal(signal.SIGHUP)
 
     def disk_bytes(self, node_id=1):
         """The size of a node's tables, and of its other files, which are mostly Raft logs."""
@@ -130,9 +139,17 @@ def stat_of(pid):
         return file.read().rsplit(") ", 1)[1].split()
 
 
+def own_cpu_s(pid):
+    """The CPU time of a process, as clock_getcpuclockid(3) gives it. /proc would round it to hundredths."""
+    try:
+        return time.clock_gettime((~pid << 3) | 2)
+    except OSError as error:
+        raise ProcessLookupError(pid) from error
+
+
 def cost_of(pids):
     """What these processes and their children, also those that have ended, have used so far."""
-    total = {"cpu_s": 0, "written_bytes": 0, "passed_bytes": 0, "reads": 0}
+    total = {"cpu_s": 0, "written_bytes": 0, "read_bytes": 0, "passed_bytes": 0, "reads": 0}
     for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has ended
             fields = stat_of(pid)
@@ -140,32 +157,34 @@ def cost_of(pids):
                 with open(f"/proc/{pid}/io", encoding="ascii") as file:
                     counts = dict(line.split(": ") for line in file)
                 total["written_bytes"] += int(counts["write_bytes"])
+                total["read_bytes"] += int(counts["read_bytes"])
                 total["passed_bytes"] += int(counts["wchar"])
                 total["reads"] += int(counts["syscr"])
-                total["cpu_s"] += sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+                total["cpu_s"] += own_cpu_s(pid) + sum(map(int, fields[13:15])) / os.sysconf("SC_CLK_TCK")
     return total
 
 
 def add_cost(total, pids, work, settle):
-    """Adds the cost of work() to `total`, with the background work that settle() waits for. Returns what work
-    returns."""
+    """Adds the cost of work() to `total`, with the background work that settle() waits for. settle returns what
+    wait_quiet does. Returns what work returns."""
     before = cost_of(pids)
     result = work()
-    settle()
-    for key, value in cost_of(pids).items():
+    for key, value in settle().items():
         total[key] = total.get(key, 0) + value - before[key]
     return result
 
 
 def wait_quiet(pids, is_busy):
-    """Waits until servers report no background work, and use less than a twentieth of a core each."""
+    """Waits until servers report no background work, and use less than a twentieth of a core each. Returns their
+    cost_of() from the beginning of that quiet time, so that watching idle servers costs nothing."""
 
-    def is_quiet():
-        before = cost_of(pids)["cpu_s"]
-        time.sleep(1)
-        return cost_of(pids)["cpu_s"] - before < 0.05 * len(pids) and not is_busy()
+    def cost_if_quiet():
+        time.sleep(LAG_S)
+        cost = cost_of(pids)
+        time.sleep(QUIET_S)
+        return cost_of(pids)["cpu_s"] - cost["cpu_s"] < 0.05 * QUIET_S * len(pids) and not is_busy() and cost
 
-    lib.wait_until(is_quiet, 1800, "the background work ends", pause=0)
+    return lib.wait_until(cost_if_quiet, 1800, "the background work ends", pause=0)
 
 
 def bytes_in(folder, suffix=""):

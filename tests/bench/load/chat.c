@@ -62,8 +62,43 @@ enum err chat_load_sentences(struct chat *chat, const char *path, struct why *wh
     return err;
 }
 
+static bool parse_range(const char *line, uint32_t rooms, struct chat_range *ret)
+{
+    char more;
+    return sscanf(line, "%9u %9u %9u %c", &ret->room, &ret->start_seq, &ret->end_seq, &more) == 3 &&
+           ret->room < rooms && ret->start_seq >= 1 && ret->start_seq <= ret->end_seq;
+}
+
+enum err chat_load_ranges(struct chat *chat, const char *path, struct why *why)
+{
+    struct buf text = BUF_INIT;
+    enum err err = file_read(path, TEXT_MAX_BYTES, &text, why);
+    buf_put_u8(&text, 0);
+    buf_clear(&chat->ranges);
+
+    char *rest = (char *)text.data;
+    for (char *line; err == OK && (line = strtok_r(rest, "\n", &rest)) != NULL;) {
+        struct chat_range range;
+        if (parse_range(line, chat->rooms, &range))
+            buf_append(&chat->ranges, &range, sizeof(range));
+        else
+            err = why_set(why, ERR_BAD_FORMAT, "%.200s: '%.40s' is not ROOM START_SEQ END_SEQ", path, line);
+    }
+    buf_done(&text);
+    return err == OK && chat->ranges.len == 0 ? why_set(why, ERR_BAD_FORMAT, "no range in %.200s", path) : err;
+}
+
+struct chat_range chat_range(const struct chat *chat, uint64_t number)
+{
+    struct chat_range ret;
+    assert(chat->ranges.len > 0);
+    memcpy(&ret, chat->ranges.data + number * sizeof(ret) % chat->ranges.len, sizeof(ret));
+    return ret;
+}
+
 void chat_done(struct chat *chat)
 {
+    buf_done(&chat->ranges);
     buf_done(&chat->payloads);
     buf_done(&chat->ends);
 }

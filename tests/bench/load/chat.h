@@ -18,6 +18,11 @@ struct chat {
     bool is_uniform;
     struct buf payloads; /* owned; all payloads, concatenated */
     struct buf ends;     /* owned; the end offset of each payload, as uint32_t */
+    struct buf ranges;   /* owned; struct chat_range */
+};
+
+struct chat_range {
+    uint32_t room, start_seq, end_seq;
 };
 
 struct chat_message {
@@ -30,6 +35,11 @@ struct chat_message {
  * NULL, takes the first line of each item in the changelogs of the installed Debian packages.
  * Errors: those of file_read (at most 256 MiB); ERR_NOT_FOUND if there is no text. */
 MUST_USE enum err chat_load_sentences(struct chat *chat, const char *path, struct why *why);
+/* Replaces the ranges by those of a file, in which each line is "ROOM START_SEQ END_SEQ".
+ * Errors: those of file_read (at most 256 MiB); ERR_BAD_FORMAT, also if there is no range. */
+MUST_USE enum err chat_load_ranges(struct chat *chat, const char *path, struct why *why);
+/* Returns the range for the request with this number. After the last range, the first one follows again. */
+struct chat_range chat_range(const struct chat *chat, uint64_t number);
 void chat_done(struct chat *chat);
 
 /* Returns the chat room of the message with this number. It works without chat_load_sentences. */

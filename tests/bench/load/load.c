@@ -56,6 +56,7 @@ struct worker {
     struct buf lines, scratch; /* owned; journal events not yet written, and a buffer for chunked bodies */
     struct buf body, payload;  /* owned; for writing requests */
     struct rng rng;
+    uint64_t ended_us;
     bool has_failed_journal;
 };
 
@@ -98,7 +99,8 @@ static enum err init_chat(struct load *load, struct why *why)
     load->next_message = options->stored;
     for (uint64_t i = 0; i < options->stored && options->mix.append < 100; i++)
         atomic_fetch_add_explicit(&load->last_seqs[chat_room(&load->chat, i)], 1, memory_order_relaxed);
-    return options->mix.append > 0 ? chat_load_sentences(&load->chat, options->sentences, why) : OK;
+    enum err err = options->ranges != NULL ? chat_load_ranges(&load->chat, options->ranges, why) : OK;
+    return err == OK && options->mix.append > 0 ? chat_load_sentences(&load->chat, options->sentences, why) : err;
 }
 
 enum err load_init(struct load *load, const struct bench_options *options, const struct journal_head *head,
@@ -608,6 +610,7 @@ static void run_worker(void *arg)
         uint64_t wanted = (worker->load->end_us - worker->load->start_us) * worker->rate / 1000000;
         worker->counts.unsent += wanted > planned ? wanted - planned : 0;
     }
+    worker->ended_us = clock_mono_us();
     flush_lines(worker);
     event_free(worker->tick);
     event_free(worker->schedule);
@@ -757,14 +760,14 @@ enum err load_run(struct load *load, uint64_t *next_numbers, const volatile int 
 {
     const struct bench_options *options = load->options;
     load->workers = alloc_array(options->threads, sizeof(*load->workers));
+    enum err err = OK;
+    if (load->targets_count > 1 && !options->ignores_hints)
+        err = leaders_start(options, &load->leaders);
     load->start_us = clock_mono_us();
     load->measure_us = load->start_us + (load->is_preload ? 0 : options->warmup_ms * 1000);
     bool is_timed = !load->is_preload && options->count == 0 && options->workload != BENCH_DELETE;
     if (is_timed)
         load->end_us = load->measure_us + options->duration_ms * 1000;
-    enum err err = OK;
-    if (load->targets_count > 1 && !options->ignores_hints)
-        err = leaders_start(options, &load->leaders);
     for (size_t i = 0; i < options->threads; i++) {
         init_worker(load, i, next_numbers);
         if (err == OK)
@@ -773,7 +776,9 @@ enum err load_run(struct load *load, uint64_t *next_numbers, const volatile int 
     if (err != OK)
         atomic_store(&load->is_stopping, true);
     wait_for_workers(load, is_interrupted);
-    uint64_t ended = clock_mono_us();
+    uint64_t ended = 0;
+    for (size_t i = 0; i < options->threads; i++)
+        ended = MAX(ended, load->workers[i].ended_us);
     if (load->end_us != 0 && ended > load->end_us)
         ended = load->end_us;
     *ret_seconds = ended > load->measure_us ? (double)(ended - load->measure_us) / 1000000 : 0;

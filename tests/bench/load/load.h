@@ -94,11 +94,11 @@ struct load {
     struct load_target *targets;       /* owned */
     struct tls *tls;                   /* owned; NULL: no target uses TLS */
     size_t targets_count;
-    struct leaders *leaders;                 /* owned by load_run; NULL: with one target, or with --no-hints */
-    struct buf encoded_prefix;               /* owned; the prefix of channel ids, percent-encoded */
-    atomic_uint_fast64_t *last_seqs;         /* borrowed; highest acknowledged seq of each channel */
-    atomic_uint_fast64_t next_delete, taken; /* taken: requests started, for --count */
-    struct worker *workers;                  /* owned */
+    struct leaders *leaders;                /* owned by load_run; NULL: with one target, or with --no-hints */
+    struct buf encoded_prefix;              /* owned; the prefix of channel ids, percent-encoded */
+    atomic_uint_fast64_t *last_seqs;        /* borrowed; highest acknowledged seq of each channel */
+    atomic_uint_fast64_t next_range, taken; /* taken: requests started, for --count */
+    struct worker *workers;                 /* owned */
     /* Start of the warm-up, start of the measurement, and the time after which no request starts. end_us is 0 if the
      * run has no time limit. */
     uint64_t start_us, measure_us, end_us;

@@ -46,6 +46,7 @@ struct raw_flags {
     FLAG("seed", 0, NUMBER, &(options)->seed, "N", "seed of the messages of chat, and of random choices (default: 1)"), \
     FLAG("stored", 0, NUMBER, &(options)->stored, "N", "chat: continue after N messages that were sent with the same --prefix, --seed and --channels", .max = 100000000000), \
     FLAG("sentences", 0, TEXT, &(options)->sentences, "FILE", "chat: the texts of messages, one on each line (default: from the changelogs of installed Debian packages)"), \
+    FLAG("ranges", 0, TEXT, &(options)->ranges, "FILE", "chat: lines of ROOM START_SEQ END_SEQ, which deletes take in turn; a page begins at START_SEQ (default: at random)"), \
     FLAG("uniform", 0, SWITCH, &(options)->is_uniform, NULL, "chat: all rooms get the same number of messages"), \
     FLAG("first-timestamp", 0, NUMBER, &(options)->first_timestamp_ms, "MS", "chat: import a history, in which message N has the timestamp MS + N (milliseconds since 1970); needs --clients 1", .min = 1, .max = 100000000000000), \
     FLAG("consistency", 0, TEXT, &(options)->consistency, "LEVEL", "of reads: linearizable or local (default: linearizable)"), \
@@ -218,8 +219,9 @@ static enum err check_chat(const struct bench_options *options, const struct raw
     if (options->first_timestamp_ms != 0 && (options->workload != BENCH_CHAT || options->clients != 1))
         return why_set(why, ERR_BAD_PARAMETER, "--first-timestamp needs the workload chat and --clients 1");
     if (options->workload != BENCH_CHAT) {
-        if (options->stored != 0 || options->sentences != NULL || options->is_uniform)
-            return why_set(why, ERR_BAD_PARAMETER, "--stored, --sentences and --uniform need the workload chat");
+        if (options->stored != 0 || options->sentences != NULL || options->ranges != NULL || options->is_uniform)
+            return why_set(why, ERR_BAD_PARAMETER,
+                           "--stored, --sentences, --ranges and --uniform need the workload chat");
         return OK;
     }
     if (options->journal != NULL || options->is_verify || options->is_verify_local)
@@ -228,8 +230,8 @@ static enum err check_chat(const struct bench_options *options, const struct raw
         return why_set(why, ERR_BAD_PARAMETER, "--size, --encoding and --preload are not supported for chat");
     if (options->stored != 0 && options->prefix == NULL)
         return why_set(why, ERR_BAD_PARAMETER, "--stored needs the --prefix of the earlier runs");
-    if (options->stored == 0 && options->mix.append == 0)
-        return why_set(why, ERR_BAD_PARAMETER, "a chat without appends needs --stored");
+    if (options->stored == 0 && options->mix.append == 0 && options->ranges == NULL)
+        return why_set(why, ERR_BAD_PARAMETER, "a chat without appends needs --stored or --ranges");
     return OK;
 }
 

@@ -49,6 +49,7 @@ struct bench_options {
     uint64_t seed;         /* seed of the chat's messages, and of all random choices */
     uint64_t stored;       /* chat: messages that earlier runs have sent */
     const char *sentences; /* chat: file of message texts; NULL: use the installed changelogs */
+    const char *ranges;    /* chat: file of the ranges for deletes and pages; NULL: they are chosen at random */
     /* chat: the timestamp of message 0; each further message is 1 ms later. 0: the time of arrival */
     uint64_t first_timestamp_ms;
     bool is_uniform; /* chat: all rooms get the same number of messages */

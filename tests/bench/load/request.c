@@ -233,13 +233,11 @@ static void put_consistency(struct load *load, struct buf *out, char separator)
     buf_append_string(out, load->options->consistency);
 }
 
-static void begin_read(struct load *load, struct connection *connection, enum load_request_kind kind,
-                       const char *method)
+static void begin_read(struct load *load, struct connection *connection, enum load_request_kind kind, uint32_t channel)
 {
-    uint32_t channel = pick_channel(load, connection);
     connection->request = (struct load_request){.kind = kind, .channel = channel};
     buf_clear(&connection->out);
-    buf_append_string(&connection->out, method);
+    PUT(&connection->out, "GET ");
     put_channel(load, connection, channel);
     PUT(&connection->out, "/messages");
 }
@@ -249,17 +247,34 @@ static uint64_t last_seq_of(struct load *load, uint32_t channel)
     return atomic_load_explicit(&load->last_seqs[channel], memory_order_relaxed);
 }
 
+static struct chat_range next_listed_range(struct load *load)
+{
+    return chat_range(&load->chat, atomic_fetch_add_explicit(&load->next_range, 1, memory_order_relaxed));
+}
+
+/* Chooses the channel of a page, and the seq at which it begins. */
+static uint32_t pick_page(struct load *load, struct connection *connection, uint64_t *ret_start_seq)
+{
+    if (load->options->ranges != NULL) {
+        struct chat_range range = next_listed_range(load);
+        *ret_start_seq = range.start_seq;
+        return range.room;
+    }
+    uint32_t channel = pick_channel(load, connection);
+    uint64_t last = last_seq_of(load, channel), limit = load->options->page_limit;
+    *ret_start_seq = 1 + rng_below(connection->rng, last > limit ? last - limit + 1 : 1);
+    return channel;
+}
+
 static void read_page(struct load *load, struct connection *connection)
 {
     struct buf *out = &connection->out;
-    begin_read(load, connection, LOAD_PAGE, "GET ");
-    uint64_t last = last_seq_of(load, connection->request.channel);
-    uint64_t limit = load->options->page_limit;
-    uint64_t places = last > limit ? last - limit + 1 : 1;
+    uint64_t start_seq;
+    begin_read(load, connection, LOAD_PAGE, pick_page(load, connection, &start_seq));
     PUT(out, "?start_seq=");
-    jwrite_u64(out, 1 + rng_below(connection->rng, places));
+    jwrite_u64(out, start_seq);
     PUT(out, "&limit=");
-    jwrite_u64(out, limit);
+    jwrite_u64(out, load->options->page_limit);
     put_consistency(load, out, '&');
     put_rest(load, connection, NULL, NULL);
 }
@@ -267,7 +282,7 @@ static void read_page(struct load *load, struct connection *connection)
 static void read_recent(struct load *load, struct connection *connection)
 {
     struct buf *out = &connection->out;
-    begin_read(load, connection, LOAD_PAGE, "GET ");
+    begin_read(load, connection, LOAD_PAGE, pick_channel(load, connection));
     PUT(out, "?order=desc&limit=");
     jwrite_u64(out, load->options->page_limit);
     put_consistency(load, out, '&');
@@ -277,7 +292,7 @@ static void read_recent(struct load *load, struct connection *connection)
 static void read_point(struct load *load, struct connection *connection)
 {
     struct buf *out = &connection->out;
-    begin_read(load, connection, LOAD_POINT, "GET ");
+    begin_read(load, connection, LOAD_POINT, pick_channel(load, connection));
     uint64_t last = last_seq_of(load, connection->request.channel);
     PUT(out, "/");
     jwrite_u64(out, 1 + rng_below(connection->rng, last == 0 ? 1 : last));
@@ -304,7 +319,7 @@ static void put_delete(struct load *load, struct connection *connection, uint32_
 /* Writes a request that deletes the next range. Returns false if no complete range is left. */
 static bool delete_next(struct load *load, struct connection *connection)
 {
-    uint64_t index = atomic_fetch_add(&load->next_delete, 1);
+    uint64_t index = atomic_fetch_add(&load->next_range, 1);
     uint64_t size = load->options->delete_size;
     uint32_t channel = (uint32_t)(index % load->head->channels);
     uint64_t start = index / load->head->channels * size + 1;
@@ -314,9 +329,15 @@ static bool delete_next(struct load *load, struct connection *connection)
     return true;
 }
 
-/* Deletes a random range of acknowledged messages. False if the chosen channel has none. */
+/* Deletes the next range of --ranges, or a random range of acknowledged messages. False if the chosen channel has
+ * none. */
 static bool delete_somewhere(struct load *load, struct connection *connection)
 {
+    if (load->options->ranges != NULL) {
+        struct chat_range range = next_listed_range(load);
+        put_delete(load, connection, range.room, range.start_seq, range.end_seq);
+        return true;
+    }
     uint32_t channel = pick_channel(load, connection);
     uint64_t last = last_seq_of(load, channel);
     if (last == 0)

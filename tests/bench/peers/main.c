@@ -149,9 +149,11 @@ static void usage(void)
           "  first=N    the first key of writes (0)  page=N  keys per page and per delete (100)\n"
           "  serializable=1  etcd: reads without a quorum\n"
           "  wait=0     Redis: do not WAIT for two replicas after each write\n"
+          "  streams=N  NATS: client K publishes to bench.S.*, where S is K modulo N; at most 64 (1)\n"
           "PostgreSQL gets the messages of lethe-bench chat; keys=N of them are stored:\n"
           "  op=recent  the newest page of a room  batch=N  messages in each write (1)\n"
-          "  statements=FILE  SQL that prepares them  sentences=FILE  as for lethe-bench\n",
+          "  statements=FILE  SQL that prepares them  sentences=FILE  as for lethe-bench\n"
+          "  ranges=FILE  as for lethe-bench      long_rooms=N  as its --uniform --channels N --prefix long-\n",
           stderr);
     exit(2);
 }
@@ -195,12 +197,18 @@ static void read_flag(struct bench *bench, char *flag, uint64_t *seconds, uint64
         bench->first_key = (unsigned)number_of(value);
     else if (strcmp(flag, "page") == 0)
         bench->page = (unsigned)number_of(value);
+    else if (strcmp(flag, "streams") == 0)
+        bench->streams = (unsigned)number_of(value);
     else if (strcmp(flag, "batch") == 0)
         bench->batch = (unsigned)number_of(value);
     else if (strcmp(flag, "statements") == 0)
         bench->statements = value;
     else if (strcmp(flag, "sentences") == 0)
         bench->sentences = value;
+    else if (strcmp(flag, "ranges") == 0)
+        snprintf(bench->ranges, sizeof(bench->ranges), "%s", value);
+    else if (strcmp(flag, "long_rooms") == 0)
+        bench->long_rooms = (unsigned)number_of(value);
     else if (strcmp(flag, "count") == 0)
         bench->limit = number_of(value);
     else if (strcmp(flag, "seconds") == 0)
@@ -298,7 +306,7 @@ static bool run(struct bench *bench, struct peer *peers, uint64_t seconds, uint6
 static void check_flags(const struct bench *bench)
 {
     if (bench->clients == 0 || bench->clients > CLIENTS_MAX || bench->window == 0 || bench->size == 0 ||
-        bench->batch == 0)
+        bench->batch == 0 || bench->streams == 0 || bench->streams > 64)
         usage();
     if (bench->op == OP_RECENT && bench->system != &postgresql_system)
         usage();
@@ -324,8 +332,14 @@ static bool run_lines(struct bench *bench, struct peer *peers, uint64_t seconds,
 int main(int argc, char **argv)
 {
     static struct peer peers[CLIENTS_MAX];
-    struct bench bench = {
-        .clients = 64, .window = 1, .batch = 1, .size = 128, .page = 100, .wait = true, .random = 88172645463325252ULL};
+    struct bench bench = {.clients = 64,
+                          .window = 1,
+                          .batch = 1,
+                          .streams = 1,
+                          .size = 128,
+                          .page = 100,
+                          .wait = true,
+                          .random = 88172645463325252ULL};
     uint64_t seconds = 10, warmup = 1;
     if (argc < 3)
         usage();

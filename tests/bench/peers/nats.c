@@ -31,8 +31,9 @@ static void begin(struct peer *peer, struct evbuffer *out)
     struct bench *bench = peer->bench;
     if (bench->op != OP_PUT)
         fail("nats: supports only put");
-    evbuffer_add_printf(out, "PUB bench.%llu r%u.%llu %zu\r\n%s\r\n", (unsigned long long)(bench->begun % 64),
-                        peer->index, (unsigned long long)peer->sequence++, bench->size, bench->payload);
+    evbuffer_add_printf(out, "PUB bench.%u.%u r%u.%llu %zu\r\n%s\r\n", peer->index % bench->streams,
+                        (unsigned)(bench->begun % (64 / bench->streams)), peer->index,
+                        (unsigned long long)peer->sequence++, bench->size, bench->payload);
 }
 
 static bool take_one(struct peer *peer, struct evbuffer *in, unsigned *ended)

@@ -22,8 +22,11 @@ struct bench {
     bool wait;         /* Redis: WAIT for two replicas after each write */
     unsigned clients, window, keys, first_key, page;
     size_t size;
+    unsigned streams;                   /* NATS: the clients are spread over this many streams */
     unsigned batch;                     /* PostgreSQL: messages in each write */
     const char *statements, *sentences; /* PostgreSQL: files */
+    char ranges[256];                   /* PostgreSQL: the file of ranges for deletes and pages; empty: none */
+    unsigned long_rooms;                /* PostgreSQL: use this many rooms of equal length; 0: the ordinary ones */
     uint64_t start_us, measure_us, end_us, random;
     uint64_t limit, begun; /* limit 0: stop after a time */
     uint64_t refused;      /* answered, but not executed; included in the results */

@@ -32,6 +32,14 @@ static void prepare(const struct bench *bench)
 {
     if (statements.len == 0)
         read_files(bench);
+    if (bench->long_rooms > CHAT_ROOMS)
+        fail("too many long rooms");
+    chat.is_uniform = bench->long_rooms > 0;
+    chat.rooms = chat.is_uniform ? bench->long_rooms : CHAT_ROOMS;
+
+    struct why why = {0};
+    if (bench->ranges[0] != '\0' && chat_load_ranges(&chat, bench->ranges, &why) != OK)
+        fail("%s", why.text);
     memset(lengths, 0, sizeof(lengths));
     for (uint64_t i = 0; i < bench->keys; i++)
         lengths[chat_room(&chat, i)]++;
@@ -59,6 +67,17 @@ static void put_name(struct buf *out, const char *prefix, uint32_t number)
     put_number(out, strlen(prefix) + strlen(digits), 4);
     buf_append_string(out, prefix);
     buf_append_string(out, digits);
+}
+
+static void put_room(struct buf *out, uint32_t room)
+{
+    put_name(out, chat.is_uniform ? "long-" : "room-", room);
+}
+
+static void put_seq(struct buf *out, uint64_t seq)
+{
+    put_number(out, sizeof(seq), 4);
+    put_number(out, seq, sizeof(seq));
 }
 
 /* type 0: the first message, which has none. */
@@ -143,7 +162,7 @@ static void bind_messages(uint64_t first, unsigned count)
     }
     for (unsigned i = 0; i < count; i++) {
         struct chat_message message = chat_message(&chat, first + i);
-        put_name(&columns[0], "room-", message.room);
+        put_room(&columns[0], message.room);
         put_name(&columns[1], "user-", message.user);
         put_value(&columns[2], bytes_of(message.client_msg_no, sizeof(message.client_msg_no)));
         put_value(&columns[3], message.payload);
@@ -156,14 +175,31 @@ static void bind_messages(uint64_t first, unsigned count)
     }
 }
 
-/* Chooses a room, and a seq from which it has `span` messages if it is that long. */
-static void bind_place(struct bench *bench, const char *statement, uint32_t span)
+/* Returns the next range of the file. Without one, chooses a room, and in it `span` messages if it is that long. */
+static struct chat_range pick_range(struct bench *bench, uint32_t span)
 {
+    if (bench->ranges[0] != '\0')
+        return chat_range(&chat, bench->begun);
     uint32_t room = chat_room(&chat, next_random(bench));
-    begin_bind(statement, 2);
-    put_name(&body, "room-", room);
-    put_number(&body, sizeof(uint64_t), 4);
-    put_number(&body, 1 + next_random(bench) % (lengths[room] > span ? lengths[room] - span + 1 : 1), 8);
+    uint32_t start = 1 + (uint32_t)(next_random(bench) % (lengths[room] > span ? lengths[room] - span + 1 : 1));
+    return (struct chat_range){room, start, start + span - 1};
+}
+
+static void bind_page(struct chat_range range)
+{
+    begin_bind("page", 2);
+    put_room(&body, range.room);
+    put_seq(&body, range.start_seq);
+}
+
+static void bind_delete(struct chat_range range)
+{
+    bool is_single = range.start_seq == range.end_seq;
+    begin_bind(is_single ? "remove" : "remove_range", is_single ? 2 : 3);
+    put_room(&body, range.room);
+    put_seq(&body, range.start_seq);
+    if (!is_single)
+        put_seq(&body, range.end_seq);
 }
 
 static void begin(struct peer *peer, struct evbuffer *out)
@@ -176,13 +212,13 @@ static void begin(struct peer *peer, struct evbuffer *out)
         break;
     case OP_RECENT:
         begin_bind("recent", 1);
-        put_name(&body, "room-", chat_room(&chat, next_random(bench)));
+        put_room(&body, chat_room(&chat, next_random(bench)));
         break;
     case OP_PAGE:
-        bind_place(bench, "page", CHAT_PAGE);
+        bind_page(pick_range(bench, CHAT_PAGE));
         break;
     case OP_DELETE:
-        bind_place(bench, "remove", 1);
+        bind_delete(pick_range(bench, 1));
         break;
     case OP_POINT:
         fail("postgresql: op=point is not supported");

@@ -21,9 +21,10 @@ CREATE INDEX ON messages (from_uid);
 -- Lethe keeps a record of each delete, and finds it by its number and by the message.
 CREATE TABLE deletes (
     id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-    seq bigint NOT NULL,
+    start_seq bigint NOT NULL,
+    end_seq bigint NOT NULL,
     deleted_at timestamptz NOT NULL DEFAULT now(),
     room text NOT NULL,
     operator text NOT NULL DEFAULT session_user
 );
-CREATE INDEX ON deletes (room, seq);
+CREATE INDEX ON deletes (room, start_seq);

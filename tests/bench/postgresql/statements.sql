@@ -27,5 +27,11 @@ PREPARE page (text, bigint) AS SELECT * FROM messages WHERE room = $1 AND seq >=
 
 PREPARE remove (text, bigint) AS
 WITH gone AS (DELETE FROM messages WHERE room = $1 AND seq = $2 RETURNING room, seq)
-INSERT INTO deletes (room, seq) SELECT room, seq FROM gone
+INSERT INTO deletes (room, start_seq, end_seq) SELECT room, seq, seq FROM gone
+RETURNING id;
+
+-- A range has one record, however many messages it had.
+PREPARE remove_range (text, bigint, bigint) AS
+WITH gone AS (DELETE FROM messages WHERE room = $1 AND seq BETWEEN $2 AND $3)
+INSERT INTO deletes (room, start_seq, end_seq) VALUES ($1, $2, $3)
 RETURNING id;

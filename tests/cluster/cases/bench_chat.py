@@ -61,6 +61,14 @@ def run(context):
     gone = 500 - len(stored())
     expect(0 < gone <= got["deleted"] + got["unknown"], f"{gone} messages are gone after {got}")
 
+    ranges = os.path.join(context.directory, "ranges")
+    with open(ranges, "w", encoding="ascii") as file:
+        file.write("0 2 4\n0 7 9\n")
+    chat("-b", 10, "-n", 1, "--channels", 1, "--prefix", "listed-")
+    chat("--mix", "delete=100", "-n", 2, "--prefix", "listed-", "--ranges", ranges)
+    page = retry(lambda: node.ask("GET", "/v1/channels/2/listed-0/messages?start_seq=1", expect=200), 60, "a page")
+    equal([message["message_seq"] for message in page.json["messages"]], [1, 5, 6, 10], "seqs outside the ranges")
+
     first_ms = 1700000000000
     chat("-c", 1, "-b", 10, "-n", 2, "--channels", 1, "--prefix", "history-", "--first-timestamp", first_ms)
     page = retry(lambda: node.ask("GET", "/v1/channels/2/history-0/messages?start_seq=1", expect=200), 60, "a page")
