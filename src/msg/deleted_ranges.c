@@ -118,12 +118,24 @@ enum err rows_find_at_or_before(struct channel_rows rows, uint64_t seq, struct s
 }
 
 /* ---- testing ascending seqs with one iterator --------------------------------------------------- */
-void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, struct range range)
+static void begin_pass(struct deleted_ranges *ret, struct store_iter *iter)
 {
-    *ret = (struct deleted_ranges){.iter = rows_iter_deleted(rows, range.start, range.end, /* descending */ false)};
+    *ret = (struct deleted_ranges){.iter = iter};
     ret->has_current = store_iter_next(ret->iter);
     if (ret->has_current)
         ret->current = *store_iter_deleted_row(ret->iter);
+}
+
+void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, struct range range)
+{
+    begin_pass(ret, rows_iter_deleted(rows, range.start, range.end, /* descending */ false));
+}
+
+void deleted_ranges_open_at_message(struct deleted_ranges *ret, struct channel_rows rows, struct range range)
+{
+    struct store_iter *iter = rows_iter_deleted(rows, range.start, range.end, /* descending */ false);
+    store_iter_expect_message_at_start(iter);
+    begin_pass(ret, iter);
 }
 
 bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct store_iter *messages, uint64_t *seq)

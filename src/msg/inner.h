@@ -61,6 +61,8 @@ struct deleted_ranges {
 
 /* Starts an ascending pass over the deleted ranges that overlap range. End it with deleted_ranges_close. */
 void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, struct range range);
+/* The same, but faster, if the seq range.start is known to have a message. */
+void deleted_ranges_open_at_message(struct deleted_ranges *ret, struct channel_rows rows, struct range range);
 /* Like store_iter_next for `messages`, an ascending iterator of the channel's messages, but it seeks past deleted
  * ranges. The function keeps in *seq the lowest seq that can come next. Initialize *seq to the lower bound of
  * `messages`. */

@@ -45,6 +45,7 @@ struct store_iter {
     struct store_snapshot *own_snapshot;    /* owned; may be NULL */
     struct range known_range;               /* the deleted range from store_iter_expect_deleted_range; start 0: none */
     uint64_t start_after_known;             /* start of the deleted range after known_range; 0: not read yet */
+    bool has_message_at_start;              /* store_iter_expect_message_at_start */
     bool skips_damaged, has_skipped_damage; /* store_iter_skip_damaged */
     bool filters_by_prefix;                 /* KIND_CHANNELS: search for the prefix in every channel type */
 
@@ -377,6 +378,12 @@ void store_iter_expect_deleted_range(struct store_iter *iter, struct range delet
         iter->known_range = deleted_range;
 }
 
+void store_iter_expect_message_at_start(struct store_iter *iter)
+{
+    assert(iter->kind == KIND_DELETED && !iter->descending && !iter->is_started);
+    iter->has_message_at_start = true;
+}
+
 /* Returns the start of the deleted range that follows the known range, or UINT64_MAX if there is none. Moves the
  * engine's iterator. */
 static uint64_t find_start_after_known(struct store_iter *iter)
@@ -449,9 +456,10 @@ static bool is_long_deleted_range(const struct store_iter *iter)
 /* Makes the seek to iter->seek_seq that store_iter_seek or store_iter_deleted has asked for. */
 static void make_pending_seek(struct store_iter *iter)
 {
+    bool is_at_message = iter->has_message_at_start && iter->seek_seq == iter->lowest_seq;
     if (iter->descending)
         seek_at_or_before(iter, iter->seek_seq);
-    else if (iter->kind == KIND_DELETED)
+    else if (iter->kind == KIND_DELETED && !is_at_message)
         seek_deleted_range(iter);
     else
         seek_at_or_after(iter, iter->seek_seq);

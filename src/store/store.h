@@ -438,6 +438,9 @@ void store_iter_seek(struct store_iter *iter, uint64_t seq);
  * then jump over the rows of the smaller ranges that were merged into it, which RocksDB keeps as tombstones. Call it
  * before the first store_iter_next. */
 void store_iter_expect_deleted_range(struct store_iter *iter, struct range deleted_range);
+/* Speeds up a new ascending iterator of deleted ranges, if the seq `from` is known to have a message. The iterator then
+ * need not search backwards for a range that begins before it. */
+void store_iter_expect_message_at_start(struct store_iter *iter);
 /* Makes an iterator of messages, channels, a user's channels or jobs continue after a row with a wrong checksum.
  * store_iter_done still returns ERR_CORRUPT. A damaged block of a table still ends the iteration. */
 void store_iter_skip_damaged(struct store_iter *iter);

@@ -50,6 +50,12 @@ static const struct {
     [DELETE_EXECUTED] = {OK, true},
 };
 
+/* The message that a delete has read last. `row` points into msg->value. */
+struct edge {
+    uint64_t seq; /* 0: none */
+    struct row_message row;
+};
+
 /* The changes of one delete. All ranges are ascending, and in msg->arena. */
 struct removal {
     /* The command's ranges, joined where they touch. They are cut off at the last seq, and where the steps run out. */
@@ -71,6 +77,7 @@ struct removal {
     uint32_t old_notes_count;
     uint64_t replaces_from;
 
+    struct edge edge;
     struct edits edits;
     uint64_t deleted_count, already_deleted, deleted_bytes;
 
@@ -81,6 +88,7 @@ struct removal {
 /* A new deleted range, while it is merged with its neighbours. */
 struct merge {
     struct row_deleted row;
+    struct edge *edge;                 /* that of the struct removal */
     bool has_before_start, has_at_end; /* whether row.before_start and row.at_end were copied from a neighbour */
     uint64_t payload_bytes;            /* of the messages that were read at its edges */
     bool has_damage;                   /* one of them is damaged */
@@ -142,13 +150,26 @@ static struct totals totals_before(const struct head *head, uint64_t seq, const 
                            .digest = hash128_sub(row->totals.digest, first_version_hash)};
 }
 
-/* Computes the running totals at seq from the next message, without reading the row of seq. */
-static enum err totals_from_next(struct msg *msg, const struct head *head, uint64_t seq, struct totals *ret)
+/* Reads the message seq into *edge, unless that has it already. */
+static enum err read_edge(struct msg *msg, const struct head *head, uint64_t seq, struct edge *edge)
 {
-    struct row_message next;
-    enum err err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq + 1, &msg->value, &next);
+    assert(seq >= 1);
+    if (edge->seq == seq)
+        return OK;
+
+    enum err err =
+        store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq, &msg->value, &edge->row);
+    edge->seq = err == OK ? seq : 0;
+    return err;
+}
+
+/* Computes the running totals at seq from the next message, without reading the row of seq. */
+static enum err totals_from_next(struct msg *msg, const struct head *head, uint64_t seq, struct edge *edge,
+                                 struct totals *ret)
+{
+    enum err err = read_edge(msg, head, seq + 1, edge);
     if (err == OK)
-        *ret = totals_before(head, seq + 1, &next);
+        *ret = totals_before(head, seq + 1, &edge->row);
     return err;
 }
 
@@ -174,20 +195,19 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
         return OK;
     }
 
-    struct row_message row;
-    enum err err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq, &msg->value, &row);
+    enum err err = read_edge(msg, head, seq, merge->edge);
 
     /* A damaged row must not prevent the delete. The next message gives the same totals, if its own size and hash are
      * subtracted. The flag tells the node of the damage. */
-    if (err == ERR_CORRUPT && totals_from_next(msg, head, seq, ret) == OK) {
+    if (err == ERR_CORRUPT && totals_from_next(msg, head, seq, merge->edge, ret) == OK) {
         msg->has_bypassed_damaged_row = merge->has_damage = true;
         return OK;
     }
 
     if (err != OK)
         return message_read_error(head, seq, err, why);
-    merge->payload_bytes += row.body.payload.len;
-    *ret = row.totals;
+    merge->payload_bytes += merge->edge->row.body.payload.len;
+    *ret = merge->edge->row.totals;
     return OK;
 }
 
@@ -196,18 +216,17 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
 static enum err read_edge_totals(struct msg *msg, const struct head *head, struct merge *merge, struct why *why)
 {
     struct row_deleted *range = &merge->row;
-    struct row_message row;
+    const struct row_message *row = &merge->edge->row;
 
     /* A shortcut for a single message: its own row gives both totals, which saves one of two reads. It gains nothing
      * for the channel's first or last message, where one edge is known without a read. If the row is damaged, fall
      * through to read_totals, which can work around that. */
     if (range->start == range->end && range->start > 1 && range->end < head->last_seq) {
-        enum err err =
-            store_get_message(msg->store, msg->snapshot, head->slot, head->channel, range->end, &msg->value, &row);
+        enum err err = read_edge(msg, head, range->end, merge->edge);
         if (err == OK) {
-            range->before_start = totals_before(head, range->end, &row);
-            range->at_end = row.totals;
-            merge->payload_bytes += row.body.payload.len;
+            range->before_start = totals_before(head, range->end, row);
+            range->at_end = row->totals;
+            merge->payload_bytes += row->body.payload.len;
             return OK;
         }
         if (err != ERR_CORRUPT)
@@ -283,7 +302,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     assert(range->start <= range->end);
     assert(range->end <= head->last_seq); /* a later message must not find its seq deleted */
 
-    struct merge merge = {.row = {.start = range->start, .end = range->end}};
+    struct merge merge = {.row = {.start = range->start, .end = range->end}, .edge = &removal->edge};
 
     /* `merge` is the new deleted range; absorb widens it to include a neighbour. One neighbour may not be stored
      * yet: the last range in removal->merged, which ends at planned_end. For example, a command deletes 1-2 and 5-9,
@@ -345,6 +364,49 @@ static bool is_budget_unknown(const struct head *head, const struct removal *rem
     return MIN(most_bytes, 2 * channel_bytes) >= WORK_PAYLOAD_BYTES;
 }
 
+/* Sets *ret to whether seq is certainly in no deleted range. A damaged row proves nothing, and is reported. */
+static enum err is_undeleted(struct msg *msg, const struct head *head, uint64_t seq, struct edge *edge, bool *ret,
+                             struct why *why)
+{
+    *ret = head->row.deleted_count == 0 || seq == 0 || seq > head->row.last_seq;
+    if (*ret || seq <= head->row.first_deleted_end)
+        return OK;
+
+    enum err err = read_edge(msg, head, seq, edge);
+    *ret = err == OK;
+    msg->has_bypassed_damaged_row |= err == ERR_CORRUPT;
+    return err == OK || err == ERR_NOT_FOUND || err == ERR_CORRUPT ? OK : message_read_error(head, seq, err, why);
+}
+
+/* Starts a pass over the stored deleted ranges that overlap or touch `span`. Close *ret even after an error.
+ *
+ * A search for deleted ranges seeks in every level of the store, first backwards and then forwards. Reading a message
+ * is much cheaper, and the delete needs the block of that message anyway. So this skips the seek backwards if the
+ * message before `span` exists, and the whole search for one message between two others. */
+static enum err open_neighbours(struct msg *msg, const struct head *head, struct range span, struct edge *edge,
+                                struct deleted_ranges *ret, struct why *why)
+{
+    *ret = (struct deleted_ranges){0};
+    bool begins_undeleted;
+    enum err err = is_undeleted(msg, head, span.start - 1, edge, &begins_undeleted, why);
+
+    /* The message itself comes last, so that it stays in *edge. */
+    bool has_none = begins_undeleted && span.start == span.end;
+    if (has_none)
+        err = is_undeleted(msg, head, span.end + 1, edge, &has_none, why);
+    if (has_none)
+        err = is_undeleted(msg, head, span.end, edge, &has_none, why);
+    if (err != OK || has_none)
+        return err;
+
+    struct range touched = {span.start - 1, span.end + 1};
+    if (begins_undeleted && touched.start >= 1)
+        deleted_ranges_open_at_message(ret, head_rows(msg, head), touched);
+    else
+        deleted_ranges_open(ret, head_rows(msg, head), touched);
+    return OK;
+}
+
 /* Plans the delete of removal->ranges, and writes nothing: fills *removal with the deleted ranges to store, those that
  * they replace, and the numbers of messages. If the work would exceed a budget, shortens removal->ranges to the part
  * that is planned. */
@@ -354,7 +416,7 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
     assert(!head_is_changed_in_batch(msg, head)); /* the reads below do not see the open batch */
 
     struct range *ranges = removal->ranges;
-    struct deleted_ranges stored;
+    struct deleted_ranges stored = {0};
     uint32_t count = removal->ranges_count, handled_count = 0;
 
     /* If the ranges have too many edited messages, edits_find shortens the
@@ -362,9 +424,11 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
     enum err err = edits_find(msg, head, ranges, &count, WORK_DELETE_EDITS, &removal->edits, why);
     removal->merged = arena_alloc(&msg->arena, count * sizeof(*removal->merged));
 
-    /* Compare each range with the channel's stored deleted ranges. `stored` iterates over these, and reaches one seq
-     * beyond each end, because a neighbour that only touches a range must be merged with it too. */
-    deleted_ranges_open(&stored, head_rows(msg, head), (struct range){ranges[0].start - 1, ranges[count - 1].end + 1});
+    /* Compare each range with the channel's stored deleted ranges. A neighbour that only touches a range must be merged
+     * with it too. */
+    struct range span = {ranges[0].start, ranges[count - 1].end};
+    if (err == OK)
+        err = open_neighbours(msg, head, span, &removal->edge, &stored, why);
     for (; err == OK && handled_count < count && has_budget(removal); handled_count++) {
         if (is_budget_unknown(head, removal)) {
             err = why_set(why, ERR_CORRUPT, "too many damaged messages for one delete in slot %u", head->slot);

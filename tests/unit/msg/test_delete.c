@@ -420,6 +420,80 @@ START_TEST(the_delete_of_a_single_message_reads_only_that_message)
 }
 END_TEST
 
+/* Tries each range within 1-5, after each combination of earlier deletes there. */
+START_TEST(a_delete_finds_all_its_neighbours)
+{
+    enum { SEQS = 5 };
+    for (unsigned earlier = 0; earlier < 1u << SEQS; earlier++) {
+        for (uint64_t start = 1; start <= SEQS; start++) {
+            for (uint64_t end = start; end <= SEQS; end++) {
+                struct range expected[SEQS];
+                uint32_t count = 0;
+                uint64_t already_deleted = 0;
+                open_room(SEQS);
+                for (uint64_t seq = 1; seq <= SEQS; seq++) {
+                    bool is_earlier = (earlier >> (seq - 1) & 1) != 0, is_asked = seq >= start && seq <= end;
+                    if (is_earlier)
+                        delete_seqs(seq, seq);
+                    already_deleted += is_earlier && is_asked;
+                    if (!is_earlier && !is_asked)
+                        continue;
+                    if (count == 0 || expected[count - 1].end + 1 < seq)
+                        expected[count++].start = seq;
+                    expected[count - 1].end = seq;
+                }
+
+                ck_assert_uint_eq(delete_seqs(start, end).already_deleted, already_deleted);
+
+                struct msg_page page = whole_page();
+                ck_assert_uint_eq(page.deleted_count, count);
+                ck_assert_mem_eq(page.deleted, expected, count * sizeof(*expected));
+                check_and_close();
+            }
+        }
+    }
+}
+END_TEST
+
+/* The damaged row shows which deletes search backwards: only these fail. */
+START_TEST(a_delete_after_a_message_reads_no_earlier_deleted_range)
+{
+    enum { FIRST_ROW = 0, ANY_BIT = 20 };
+    open_room(/* messages */ 20);
+    delete_seqs(2, 2);
+    rig_flush(&rig);
+    ck_assert(memdisk_flip(rig.disk, STORE_DELETED, FIRST_ROW, ANY_BIT));
+
+    ck_assert_uint_eq(delete_seqs(12, 12).deleted_count, 1);
+    ck_assert_uint_eq(delete_seqs(6, 9).deleted_count, 4);
+
+    struct range touching = {3, 3};
+    struct blob *command = command_encode(&(struct command){COMMAND_DELETE, .delete_ = {ROOM, &touching, 1}});
+    ck_assert_int_eq(msg_check_needed_rows(rig.msg, ROOM_SLOT, blob_bytes(command), NULL), ERR_CORRUPT);
+    blob_unref(command);
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(a_damaged_neighbour_is_reported_and_stops_no_delete)
+{
+    enum { ROW_OF_SEQ_4 = 3, ANY_BIT = 20 };
+    open_room(/* messages */ 20);
+    delete_seqs(10, 10);
+    rig_flush(&rig);
+    ck_assert(memdisk_flip(rig.disk, STORE_MESSAGES, ROW_OF_SEQ_4, ANY_BIT));
+
+    ck_assert_uint_eq(delete_seqs(3, 3).deleted_count, 1);
+    ck_assert(msg_take_damage_flag(rig.msg));
+    ck_assert_uint_eq(delete_seqs(5, 5).deleted_count, 1);
+    ck_assert(msg_take_damage_flag(rig.msg));
+
+    ck_assert_uint_eq(delete_seqs(4, 4).deleted_count, 1);
+    ck_assert_str_eq(deleted_in(whole_page()), "3-5 10-10");
+    check_and_close();
+}
+END_TEST
+
 static uint64_t written_bytes(void)
 {
     struct store_stats stats;
@@ -1058,17 +1132,18 @@ Suite *suite_delete(void)
         last_seq_survives_a_tail_delete, repeating_a_delete_is_harmless, a_delete_in_an_unknown_channel_is_refused,
         a_delete_beyond_the_end_is_refused, a_clamped_delete_is_cut_at_the_end, several_ranges_are_one_delete,
         retention_is_kept_in_the_row, long_deletes_take_several_commands,
-        the_delete_of_a_single_message_reads_only_that_message, a_wide_delete_writes_what_it_changes,
-        the_check_of_a_delete_reads_the_row_of_a_forgotten_channel, a_preview_finds_nothing_in_an_unknown_channel,
-        the_preview_of_an_erasure_includes_deleted_messages, a_preview_keeps_the_newest_messages_that_are_left,
-        a_preview_finds_the_messages_before_a_time, a_demand_also_covers_what_is_gone_already,
-        with_a_plan_only_its_ranges_are_deleted, a_refused_plan_has_no_demand,
-        a_preview_cuts_ranges_at_the_end_or_refuses_them, a_deleted_seq_names_its_first_delete,
-        a_seq_stays_deleted_when_its_record_is_removed, the_delete_log_is_listed_in_pages,
-        the_delete_log_is_filtered_by_time_and_operator, an_empty_delete_log_sums_to_nothing,
-        deletes_above_an_index_are_counted, the_count_of_deletes_stops_at_a_number_or_an_index,
-        a_channel_without_messages_can_skip_seqs, skipped_seqs_are_not_deleted_messages,
-        a_delete_over_skipped_seqs_counts_only_messages, a_job_covers_the_deletes_of_others,
-        a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
+        the_delete_of_a_single_message_reads_only_that_message, a_delete_finds_all_its_neighbours,
+        a_delete_after_a_message_reads_no_earlier_deleted_range, a_damaged_neighbour_is_reported_and_stops_no_delete,
+        a_wide_delete_writes_what_it_changes, the_check_of_a_delete_reads_the_row_of_a_forgotten_channel,
+        a_preview_finds_nothing_in_an_unknown_channel, the_preview_of_an_erasure_includes_deleted_messages,
+        a_preview_keeps_the_newest_messages_that_are_left, a_preview_finds_the_messages_before_a_time,
+        a_demand_also_covers_what_is_gone_already, with_a_plan_only_its_ranges_are_deleted,
+        a_refused_plan_has_no_demand, a_preview_cuts_ranges_at_the_end_or_refuses_them,
+        a_deleted_seq_names_its_first_delete, a_seq_stays_deleted_when_its_record_is_removed,
+        the_delete_log_is_listed_in_pages, the_delete_log_is_filtered_by_time_and_operator,
+        an_empty_delete_log_sums_to_nothing, deletes_above_an_index_are_counted,
+        the_count_of_deletes_stops_at_a_number_or_an_index, a_channel_without_messages_can_skip_seqs,
+        skipped_seqs_are_not_deleted_messages, a_delete_over_skipped_seqs_counts_only_messages,
+        a_job_covers_the_deletes_of_others, a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
         a_list_counts_the_deletes_of_a_cancelled_job, a_limited_token_has_few_consumers);
 }
