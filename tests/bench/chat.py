@@ -496,6 +496,11 @@ CPU time and bytes written are sums over all nodes. They include the background 
 as the merging of data files in Lethe. The cost of a delete does not include step 3. So autovacuum is off for the
 messages in step 2, and PostgreSQL's page across a deleted range passes dead index entries. The checkpoint that
 PostgreSQL owes for steps 1 and 2 is not counted.
+
+Every node of Lethe reads the messages at the edges of a delete, for its digest of the data. Only the leader has served
+pages before, so the other nodes usually load and decompress a block. The benchmark does not keep files in the kernel's
+cache. If the machine evicts idle pages, as some virtual machines do, that block comes from the disk. The table "disk"
+shows how much was read.
 """
 
 
