@@ -47,7 +47,8 @@ enum {
     PREALLOCATED_MAX_BYTES = 8 << 20, /* up to this size, or what a single batch needs */
     ROWS_FACTOR = 2,                  /* the rows of an entry are larger than the entry */
     STEADY_MS = 5000,                 /* the free space is steady if it has not jumped for this long, */
-    JUMP_BYTES = 1 << 20,             /* by more than this between two measurements */
+    JUMP_DIVISOR = 8,                 /* by more than this fraction of what was free after the last jump, */
+    JUMP_MIN_BYTES = 1 << 20,         /* and by more than this */
     LOST_BYTES = 64 << 10,            /* with less free space, the reserve is lost */
     BATCH_MARGIN_BYTES = 32 << 10,    /* for what a disk batch writes beyond the size of its entries and rows */
 };
@@ -102,7 +103,7 @@ struct space {
     atomic_uint free_mb;
     uint64_t writable_bytes;                /* free or preallocated */
     uint64_t share_bytes, share_used_bytes; /* the share, and the bytes of log entries accepted since the measurement */
-    uint64_t free_bytes, jumped_ms;         /* for space_is_steady */
+    uint64_t jumped_ms, jumped_to_bytes;    /* the last jump of the free space (space_is_steady) */
 
     /* What the last measurement has tried to preallocate, and what batches have used of it since */
     uint64_t planned_bytes, spent_bytes;
@@ -691,9 +692,12 @@ bool space_update(struct node *node, const struct space_measurement *measured)
     space->planned_bytes = measured->planned_bytes;
     space->spent_bytes = 0;
 
-    if (MAX(measured->free_bytes, space->free_bytes) - MIN(measured->free_bytes, space->free_bytes) > JUMP_BYTES)
+    uint64_t change_bytes =
+        MAX(space->jumped_to_bytes, measured->free_bytes) - MIN(space->jumped_to_bytes, measured->free_bytes);
+    if (change_bytes > JUMP_MIN_BYTES && change_bytes > space->jumped_to_bytes / JUMP_DIVISOR) {
         space->jumped_ms = node->now_ms;
-    space->free_bytes = measured->free_bytes;
+        space->jumped_to_bytes = measured->free_bytes;
+    }
 
     /* Begin a new share. A store in memory has no limit. */
     space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : space->writable_bytes / SHARE_DIVISOR;
