@@ -21,6 +21,7 @@ enum {
 
     SILENT_S = 3,     /* the report of a peer that has owed an answer for this many seconds is out of date */
     CUT_S = 5,        /* the link may be cut. If the peer is dead instead, the other peers have said so by then */
+    STALE_S = 20,     /* a peer that last called itself slow is no longer excused by that */
     LATE_MS = 1000,   /* a ping that takes this long is more than an outlier */
     OUTAGE_MS = 2000, /* one that takes this long is an outage, */
     OUTAGE_MEMORY_MS = 120000, /* and two outages within this time are a habit */
@@ -357,10 +358,11 @@ static struct node_verdict judge(const struct node *node)
         struct frame_delay pings = ping_bounds(link, now_ms);
         if (link->waited_s >= CUT_S)
             pings.at_least_ms = waited_ms_of(link, now_ms);
+        bool is_peer_slow = link->report.fitness == FITNESS_SLOW && link->waited_s < STALE_S;
         seen.peers[seen.peers_count++] = (struct observed_peer){.id = peer->member.id,
                                                                 .pings = pings,
                                                                 .distance_ms = link->distance_ms,
-                                                                .is_slow = fitness_of_peer(node, peer) == FITNESS_SLOW,
+                                                                .is_slow = is_peer_slow,
                                                                 .report = report_of(node, peer)};
     }
     return verdict_of(&seen);

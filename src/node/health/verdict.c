@@ -143,30 +143,29 @@ static struct node_verdict judge_speed(const struct observations *seen)
 /* ---- a bad link ------------------------------------------------------------------------------- */
 
 /* Judges the link to `peer`. It is bad if the way over a third node is much shorter. That node then reaches both ends,
- * and should lead (Ng et al., "Omni-Paxos", EuroSys 2023, section 2). A cut link is one whose ping never ends.
+ * and should lead (Ng et al., "Omni-Paxos", EuroSys 2023, section 2).
  *
- * The peer must be sound: not slow, and well connected with a majority. Otherwise the fault is the peer's, and is no
- * worse for this node than if the peer were down. */
+ * A cut link is one whose ping never ends. Requests fail on it, so one such third node is enough. A delay can be chance
+ * instead: a peer that loses packets is slow now for one node, now for another. So most third nodes must agree. */
 static struct node_verdict judge_link(const struct observations *seen, const struct observed_peer *peer)
 {
-    struct node_verdict ret = {.cause = peer->report == NULL ? NODE_CUT_LINK : NODE_SLOW_LINK,
-                               .own_ms = peer->pings.at_least_ms,
-                               .peer = peer->id};
-    uint32_t detours = 0;
+    bool is_cut = peer->report == NULL;
+    struct node_verdict ret = {
+        .cause = is_cut ? NODE_CUT_LINK : NODE_SLOW_LINK, .own_ms = peer->pings.at_least_ms, .peer = peer->id};
+    uint32_t thirds = 0, detours = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
         const struct observed_peer *third = &seen->peers[i];
-        if (third->report == NULL)
+        if (third == peer || third->report == NULL)
             continue;
 
+        thirds++;
         uint32_t detour_ms = third->pings.at_most_ms + link_in(third->report, peer->id).pings.at_most_ms;
         if (is_much_longer(ret.own_ms, detour_ms) && detours++ == 0) {
             ret.others_ms = detour_ms;
             ret.third = third->id;
         }
     }
-
-    bool is_sound = !peer->is_slow && detours >= (seen->peers_count + 1) / 2;
-    return is_sound ? ret : (struct node_verdict){.cause = NODE_WELL};
+    return detours > (is_cut ? 0 : thirds / 2) ? ret : (struct node_verdict){.cause = NODE_WELL};
 }
 
 /* ---- the verdict ------------------------------------------------------------------------------ */
@@ -180,6 +179,8 @@ struct node_verdict verdict_of(const struct observations *seen)
         return (struct node_verdict){.cause = NODE_HUNG_DISK, .own_ms = seen->hung_ms};
 
     for (uint32_t i = 0; i < seen->peers_count; i++) {
+        if (seen->peers[i].is_slow)
+            continue; /* it takes the blame for its links, and its clients avoid it */
         struct node_verdict link = judge_link(seen, &seen->peers[i]);
         if (link.cause != NODE_WELL)
             return link;

@@ -89,12 +89,32 @@ END_TEST
 
 START_TEST(the_links_of_an_unsound_node_are_not_blamed)
 {
-    /* Node 1 reaches only node 5. */
-    enum { CUT = FRAME_DELAY_MAX_MS };
-    assert_reason(&(struct measured){.count = 5, .pings_ms = {[1] = {0, 0, CUT, CUT, CUT, 0}}}, 2, "well");
+    /* Node 1 loses packets, and does not know it yet. Node 5 has been lucky lately. */
+    assert_reason(&(struct measured){.count = 5, .pings_ms = {[1] = {0, 0, 300, 300, 300, 0}}}, 2, "well");
 
     /* Node 1 loses packets, and knows it. Node 3 has been lucky lately. */
     assert_reason(&(struct measured){.count = 3, .pings_ms = {[1][2] = 300}, .is_slow = {[1] = true}}, 2, "well");
+}
+END_TEST
+
+/* Whichever links are cut: a node that is well reaches every node that its peers reach. */
+START_TEST(every_cut_with_a_way_around_it_is_noticed)
+{
+    enum { COUNT = 5, LINKS = COUNT * (COUNT - 1) / 2 };
+    for (unsigned cuts = 0; cuts < 1u << LINKS; cuts++) {
+        struct measured measured = {.count = COUNT};
+        unsigned link = 0;
+        for (node_id id = 1; id <= COUNT; id++)
+            for (node_id to = id + 1; to <= COUNT; to++)
+                measured.pings_ms[id][to] = (cuts >> link++ & 1) != 0 ? FRAME_DELAY_MAX_MS : 0;
+
+        bool has_detour = false;
+        for (node_id peer = 2; peer <= COUNT; peer++)
+            for (node_id third = 2; third <= COUNT; third++)
+                has_detour |= measured.pings_ms[1][peer] != 0 && measured.pings_ms[1][third] == 0 &&
+                              ping_of(&measured, third, peer).at_most_ms == 0;
+        ck_assert_int_eq(verdict_at(&measured, 1).cause, has_detour ? NODE_CUT_LINK : NODE_WELL);
+    }
 }
 END_TEST
 
@@ -127,5 +147,5 @@ Suite *suite_verdict(void)
     return UNIT_SUITE("verdict", 60, a_slow_disk_is_named_with_both_times,
                       a_difference_that_no_user_notices_is_no_fault, a_bad_link_is_blamed_on_both_ends,
                       slow_links_of_one_node_are_blamed_on_that_node_alone, the_links_of_an_unsound_node_are_not_blamed,
-                      only_a_minority_is_slow);
+                      every_cut_with_a_way_around_it_is_noticed, only_a_minority_is_slow);
 }
