@@ -400,8 +400,7 @@ static void make_answer(struct rng *rng, struct arena *arena, uint32_t number, s
                                         .id = 4,
                                         .replaces = number,
                                         .name = "host4",
-                                        .address = "host4:11110",
-                                        .zone = "rack-1"};
+                                        .address = "host4:11110"};
     (void)arena;
     buf_put_u8(buf, (uint8_t)(number % 4));
     if (number % 4 == 0) {
