@@ -160,6 +160,15 @@ static void check_requests(struct world *world, uint32_t first)
     }
 }
 
+/* Whether the fault can delay a request. The disk of a node without a replica is idle, so its speed does not matter. */
+static bool is_felt(struct world *world, const struct sickness *sickness)
+{
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        if (raft_is_voter(node_group_raft(world_node(world, sickness->node), slot), sickness->node))
+            return true;
+    return sickness->pings_ms != 0 || sickness->freeze_ms != 0;
+}
+
 static void check_roles(struct world *world, const struct sickness *sickness)
 {
     for (slot_id slot = 0; slot < world->slots; slot++)
@@ -169,7 +178,7 @@ static void check_roles(struct world *world, const struct sickness *sickness)
 
     /* Both ends of a bad link serve their clients well, once a third node leads. */
     bool is_avoided = node_is_avoided(world_node(world, sickness->node));
-    if (is_avoided != (sickness->other == 0))
+    if (is_avoided != (sickness->other == 0) && is_felt(world, sickness))
         world_fail(world, "I114: node %llu is %savoided", LLU(sickness->node), is_avoided ? "" : "not ");
 }
 
