@@ -34,8 +34,10 @@ enum {
     FORGIVEN_MS = 600000,       /* a node that has been well for this long has no relapse, but a first verdict */
 };
 
-/* Who should rather lead: a node gives way to a voter that is earlier in this list. The numbers are sent to peers. */
-enum fitness { FITNESS_WELL, FITNESS_FAR, FITNESS_SLOW, FITNESS_BAD_LINK, FITNESS_UNWILLING };
+/* Who should rather lead: a node gives way to a voter with a lower number. FITNESS_BAD_LINK is added for each bad link,
+ * so the voter that reaches most nodes leads, and speed decides among equals. The numbers are sent to peers. */
+enum fitness { FITNESS_WELL, FITNESS_FAR, FITNESS_SLOW, FITNESS_BAD_LINK, FITNESS_UNWILLING = UINT8_MAX };
+static_assert(FITNESS_BAD_LINK * NODE_MEMBERS_MAX < FITNESS_UNWILLING, "any number of bad links fits");
 
 struct samples {
     uint16_t samples_ms[WINDOW]; /* a ring */
@@ -219,6 +221,12 @@ static enum fitness fitness_of(enum node_cause cause)
     return table[cause];
 }
 
+/* Returns a fitness without what the bad links add. */
+static enum fitness speed_of(enum fitness fitness)
+{
+    return fitness % FITNESS_BAD_LINK;
+}
+
 /* A node that is stopping, or whose disk hangs now, could not commit anything. */
 static bool cannot_lead(const struct node *node)
 {
@@ -227,8 +235,11 @@ static bool cannot_lead(const struct node *node)
 
 static enum fitness own_fitness(const struct node *node)
 {
-    bool is_unwilling = cannot_lead(node) || time_is_lacking(node) || node->has_damaged_table;
-    return is_unwilling ? FITNESS_UNWILLING : fitness_of(node->health->verdict.cause);
+    if (cannot_lead(node) || time_is_lacking(node) || node->has_damaged_table)
+        return FITNESS_UNWILLING;
+
+    const struct node_verdict *verdict = &node->health->verdict;
+    return speed_of(fitness_of(verdict->cause)) + FITNESS_BAD_LINK * verdict->bad_links;
 }
 
 static enum fitness fitness_of_peer(const struct node *node, const struct peer *peer)
@@ -236,7 +247,7 @@ static enum fitness fitness_of_peer(const struct node *node, const struct peer *
     const struct frame_health *report = report_of(node, peer);
     if (report == NULL || peer->is_link_broken || peer->state != MEMBERS_ACTIVE)
         return FITNESS_UNWILLING;
-    return MIN(report->fitness, FITNESS_UNWILLING);
+    return report->fitness;
 }
 
 bool health_is_well(const struct node *node, node_id id)
@@ -358,7 +369,7 @@ static struct node_verdict judge(const struct node *node)
         struct frame_delay pings = ping_bounds(link, now_ms);
         if (link->waited_s >= CUT_S)
             pings.at_least_ms = waited_ms_of(link, now_ms);
-        bool is_peer_slow = link->report.fitness == FITNESS_SLOW && link->waited_s < STALE_S;
+        bool is_peer_slow = speed_of(link->report.fitness) == FITNESS_SLOW && link->waited_s < STALE_S;
         seen.peers[seen.peers_count++] = (struct observed_peer){.id = peer->member.id,
                                                                 .pings = pings,
                                                                 .distance_ms = link->distance_ms,

@@ -170,22 +170,28 @@ static struct node_verdict judge_link(const struct observations *seen, const str
 
 /* ---- the verdict ------------------------------------------------------------------------------ */
 
+static bool is_fast_or_far(const struct node_verdict *verdict)
+{
+    return verdict->cause == NODE_WELL || verdict->cause == NODE_FAR;
+}
+
 struct node_verdict verdict_of(const struct observations *seen)
 {
-    struct node_verdict speed = judge_speed(seen);
-    if (speed.cause != NODE_WELL && speed.cause != NODE_FAR)
-        return speed;
-    if (seen->hung_ms != 0)
-        return (struct node_verdict){.cause = NODE_HUNG_DISK, .own_ms = seen->hung_ms};
+    struct node_verdict ret = judge_speed(seen);
+    if (seen->hung_ms != 0 && is_fast_or_far(&ret))
+        ret = (struct node_verdict){.cause = NODE_HUNG_DISK, .own_ms = seen->hung_ms};
 
+    uint32_t bad_links = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
         if (seen->peers[i].is_slow)
             continue; /* it takes the blame for its links, and its clients avoid it */
         struct node_verdict link = judge_link(seen, &seen->peers[i]);
-        if (link.cause != NODE_WELL)
-            return link;
+        bad_links += link.cause != NODE_WELL;
+        if (link.cause != NODE_WELL && is_fast_or_far(&ret))
+            ret = link;
     }
-    return speed;
+    ret.bad_links = bad_links;
+    return ret;
 }
 
 void verdict_describe(const struct node_verdict *verdict, char *ret_text, size_t size)
