@@ -17,6 +17,11 @@ CHANNEL, MIDDLE = (2, "log"), (2, "middle")
 LOGS = "log/*.log"
 
 
+def used_logs(data_dir):
+    """The log files without the empty one that a busy node preallocates."""
+    return [path for path in faults.files_of(data_dir, LOGS) if faults.content_bytes(path) > 0]
+
+
 def fill(context, cluster, node):
     """Fills several log files. The entries of MIDDLE are only in an older one, and its messages are already in
     tables. The newest file ends with small records, whose rows are lost, so the node needs them."""
@@ -28,7 +33,7 @@ def fill(context, cluster, node):
             client.must_append(node, channel)
 
     def press(logs):
-        while len(faults.files_of(node.data_dir, LOGS)) < logs:
+        while len(used_logs(node.data_dir)) < logs:
             status, _, _ = node.get(
                 "/v1/channels/2/bulk/messages",
                 method="POST",
@@ -66,7 +71,7 @@ def read_channel(node, channel):
 
 def damages(context, data_dir, copy, seconds):
     """Generates (title, function): first the fixed cases, then random ones without end."""
-    sizes = {path.replace(copy, data_dir): faults.content_bytes(path) for path in faults.files_of(copy, LOGS)}
+    sizes = {path.replace(copy, data_dir): faults.content_bytes(path) for path in used_logs(copy)}
     *older_logs, newest = sizes
     size = sizes[newest]
     expect(size > TAIL_BYTES, f"the newest log has {size} bytes")
