@@ -165,7 +165,9 @@ static struct node_verdict judge_link(const struct observations *seen, const str
             ret.third = third->id;
         }
     }
-    return detours > (is_cut ? 0 : thirds / 2) ? ret : (struct node_verdict){.cause = NODE_WELL};
+
+    uint32_t by_chance = is_cut ? 0 : thirds / 2;
+    return detours > by_chance ? ret : (struct node_verdict){.cause = NODE_WELL};
 }
 
 /* ---- the verdict ------------------------------------------------------------------------------ */
