@@ -205,6 +205,8 @@ enum step verb_sick(struct world *world, const struct words *words)
     struct sickness sickness;
     if (!parse_sickness(world, words, &sickness))
         return STEP_UNKNOWN;
+    if (sickness.reads_ms != 0 && world->options.is_on_rocks)
+        return STEP_NOTHING; /* only a simulated disk can slow its reads */
 
     /* Begin with a cluster that has forgotten its earlier faults. */
     enum step step = world_converge(world, CONVERGE_TICKS);
