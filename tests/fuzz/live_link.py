@@ -22,6 +22,7 @@ from .live_peer import DIGESTS, HEARTBEATS, HELLO, INSTALL, PACKETS, PING, REQUE
 
 HEAD_BYTES, MAIN_LANE, LANE_AT = 16, 1, 2
 SLOTS = 6
+CHANNEL = next(f"/v1/channels/2/c{i}" for i in range(1000) if zlib.crc32(f"c{i}".encode()) % SLOTS == 0)  # in slot 0
 WORD = b"once more"
 QUIET_S = 1.1  # the loss of a link is logged at most once per second
 
@@ -199,43 +200,53 @@ class Trial:
 
         return wait_until(executed, PATIENCE, f"node {node.id} executes {method} {path}", ignore=NO_REPLY).json
 
-    def channel_of_node(self):
-        """A channel whose slot is led by node 1."""
-        self.cluster.admin("/v1/admin/slots/0:transfer-leader", {"to": 1})
-        name = next(f"c{i}" for i in range(1000) if zlib.crc32(f"c{i}".encode()) % SLOTS == 0)
-        return f"/v1/channels/2/{name}"
+    def count(self):
+        return self.ask(self.node, "GET", CHANNEL)["last_seq"]
 
-    def count(self, channel):
-        return self.ask(self.node, "GET", channel)["last_seq"]
-
-    def send_through(self, node, channel):
+    def send_through(self, node):
         """Stores a message exactly once, with retries. Returns its seq."""
         self.number += 1
-        return self.ask(node, "POST", channel + "/messages", {"payload": "hi", "client_msg_no": f"n-{self.number}"})[
+        return self.ask(node, "POST", CHANNEL + "/messages", {"payload": "hi", "client_msg_no": f"n-{self.number}"})[
             "message_seq"
         ]
 
-    def record_request(self, channel):
+    def record_request(self):
         """Records the frame in which node 2 asks node 1 to store a message."""
 
         def heard():
+            self.cluster.transfer(0, self.node)
             self.relay.request = None
-            self.ask(self.cluster.node(2), "POST", channel + "/messages", {"payload": WORD.decode()})
+            self.ask(self.cluster.node(2), "POST", CHANNEL + "/messages", {"payload": WORD.decode()})
             return self.relay.request
 
         return wait_for(heard, "node 2 forwards a request to node 1")
+
+    def repeat_request(self, prefix=lambda request: b""):
+        """Sends a recorded request again, after prefix(request), and checks that node 1 executes it. Returns the
+        request, the link, and the last seq before it. Node 1 hands the slot over when it finds that the link is bad.
+        That attempt proves nothing, so another follows."""
+
+        def term():
+            return self.cluster.slot(self.cluster.leader(0), 0)["term"]
+
+        def executed():
+            request, first_term = self.record_request(), term()
+            before, link = self.count(), self.relay.link()
+            if self.cluster.leader(0) is not self.node:
+                return None
+            link.send(prefix(request) + request)
+            wait_for(lambda: self.count() == before + 1 or term() != first_term, "node 1 executes it again")
+            return term() == first_term and (request, link, before)
+
+        return wait_for(executed, "node 1 leads while a request is repeated")
 
     def log_since(self, at):
         return re.findall(r"lost the link from a peer peer=2 .*", self.node.log_text()[at:])
 
     def run(self, rng, at):
         """Tests one kind of damage from the list."""
-        channel = self.channel_of_node()
-        request = self.record_request(channel)
+        request, _, before = self.repeat_request()
         name, data, words = damages(rng, request)[at]
-        before = self.count(channel)
-        self.relay.link().send(request)
-        wait_for(lambda: self.count(channel) == before + 1, "a repeated request is executed twice")
         garbage = self.cluster.metric(self.node, "peer_garbage_total")
         time.sleep(max(0.0, self.lost_s + QUIET_S - time.monotonic()))
         log_at = len(self.node.log_text())
@@ -244,24 +255,24 @@ class Trial:
         wait_for(lambda: link.closed_by, f"{name}: the link is closed")
         self.lost_s = time.monotonic()
         equal(link.closed_by, "node 1", f"{name}: side that closed the link")
-        seq = self.send_through(self.cluster.node(3), channel)
+        seq = self.send_through(self.cluster.node(3))
         equal(seq, before + 2, f"{name}: seq of the next message, without the request after the damage")
         lines = wait_for(lambda: self.log_since(log_at), f"{name}: a log message")
         check(words in lines[0], f"{name}: the log should say '{words}':", lines)
         wait_for(lambda: self.cluster.metric(self.node, "peer_garbage_total") == garbage + 1, f"{name}: counted once")
         self.relay.link()
         for i, node in enumerate(self.cluster.nodes):
-            equal(self.send_through(node, channel), before + 3 + i, f"{name}: next seq through node {node.id}")
+            equal(self.send_through(node), before + 3 + i, f"{name}: next seq through node {node.id}")
 
     def refuse(self, rng):
         """A valid request with an invalid command. Only the command is refused; the next request is
         executed."""
-        channel = self.channel_of_node()
-        request = self.record_request(channel)
-        before, link = self.count(channel), self.relay.link()
-        at = request.index(WORD) + rng.randrange(len(WORD))
-        link.send(sealed_with(request, at, bytes([request[at] ^ 1 << rng.randrange(8)])) + request)
-        wait_for(lambda: self.count(channel) == before + 1, "the request after an invalid command is executed")
+
+        def invalid(request):
+            at = request.index(WORD) + rng.randrange(len(WORD))
+            return sealed_with(request, at, bytes([request[at] ^ 1 << rng.randrange(8)]))
+
+        _, link, _ = self.repeat_request(invalid)
         equal(link.closed_by, None, "side that closed the link after an invalid command")
 
 

@@ -123,11 +123,24 @@ class Cluster:
 
         return wait_until(best, timeout, f"slot {slot} has a leader", pause=0.1)
 
+    def transfer(self, slot, to, among=None):
+        """Transfers the leadership of the slot to a node. A degraded node refuses it, and on a busy machine
+        any node can be on a probation of minutes. So this clears that alarm, as an operator would."""
+
+        def executed():
+            try:
+                return self.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": to.id}, timeout=1, among=among)
+            except Failure:
+                self.admin(f"/v1/alarms/{to.id}-degraded:clear", {}, wanted=(200, 404), timeout=1, among=[to])
+                raise
+
+        return wait_until(executed, PATIENCE, f"node {to.id} takes slot {slot}", ignore=Failure)
+
     def lead(self, slot, node):
         """Makes the node the leader of the slot."""
 
         def leads():
-            self.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": node.id})
+            self.transfer(slot, node)
             return self.leader(slot) is node
 
         wait_until(leads, PATIENCE, f"node {node.id} leads slot {slot}")

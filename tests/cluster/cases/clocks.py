@@ -119,7 +119,7 @@ def young_stay(context, cluster, preloads, client):
         preloads[wrong.id - 1].clock(HOUR)
         young += client.append(wrong, YOUNG)["seqs"]
         for leader in (wrong, right, wrong):
-            cluster.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": leader.id})
+            cluster.transfer(slot, leader)
             time.sleep(LOOKED_S)
             record = client.read(leader, YOUNG, limit=100)
             shown = [m[0] for m in record["messages"]]
@@ -128,7 +128,7 @@ def young_stay(context, cluster, preloads, client):
                 f"of {len(young)} young messages node {leader.id} shows {len(shown)}: {record['deleted']}",
             )
         preloads[wrong.id - 1].clock(0)
-        cluster.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": right.id})
+        cluster.transfer(slot, right)
     return len(young)
 
 

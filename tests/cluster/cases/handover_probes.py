@@ -55,11 +55,7 @@ def hand_over(context, cluster):
     transfers, end = 0, time.monotonic() + context.seconds
     try:
         while (transfers < TRANSFERS_MIN or time.monotonic() < end or not answers) and not any(answers):
-            timed(
-                cluster.admin,
-                f"/v1/admin/slots/{transfers % SLOTS}:transfer-leader",
-                {"to": transfers // SLOTS % 3 + 1},
-            )
+            timed(cluster.transfer, transfers % SLOTS, cluster.node(transfers // SLOTS % 3 + 1))
             transfers += 1
     finally:
         done.set()

@@ -80,17 +80,12 @@ def ask(node, path, body=None):
     return served(node, "GET" if body is None else "POST", path, body)
 
 
-def transfer_leader(cluster, node, slot, to):
-    """Asks `node` until it succeeds: a transfer fails with 409 if the new leader is slow."""
-    return cluster.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": to.id}, among=[node])
-
-
 def check_new_leader(cluster, gone, down):
     """A new leader, which has never heard from a node that is down, does not know the state of that node."""
     slot = gone["slot"]
     leader = cluster.leader(slot)
     follower = next(n for n in cluster.holders(slot) if n not in (leader, down))
-    moved = transfer_leader(cluster, leader, slot, follower)
+    moved = cluster.transfer(slot, follower, among=[leader])
 
     def knows_the_others(node):
         state = ask(node, "/v1/deletes/" + gone["delete_id"])
@@ -122,7 +117,7 @@ def check_effects(cluster, client):
         slot = client.must_append(node, CHANNELS[i % len(CHANNELS)])["slot"]
         leader = cluster.leader(slot)
         to = next(n for n in cluster.holders(slot) if n is not leader)
-        transfer_leader(cluster, node, slot, to)
+        cluster.transfer(slot, to, among=[node])
         known = ask(node, f"/v1/slots/{slot}/local")["leader"]
         if node in cluster.holders(slot):  # others hear of leaders once a second
             expect(

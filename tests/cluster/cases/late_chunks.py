@@ -60,7 +60,7 @@ def one_round(context, cluster, behind, full, moving=False):
     load.stop()
     context.loads.remove(load)
     before = cluster.metric(third, "refused_chunks_total")
-    cluster.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": other.id}, among=behind.staying)
+    cluster.transfer(slot, other, among=behind.staying)
     context.collected += cluster.deletes(other)
     cluster.admin("/v1/admin/delete-log:collect", {"force_floor": True}, among=[other])
     time.sleep(HELD_SECONDS)
@@ -91,7 +91,7 @@ def into_the_next(context, cluster, behind):
     # until three of the four chunks that may be in transit were sent
     time.sleep(max(0, begun + 1.2 - time.monotonic()))
     before = received(cluster, third)
-    cluster.admin("/v1/admin/slots/0:transfer-leader", {"to": other.id}, among=behind.staying)
+    cluster.transfer(0, other, among=behind.staying)
     wait_until(lambda: received(cluster, third) > before, 30, "the next session has received a chunk", pause=0.01)
     held = time.monotonic() - begun
     cluster.proxy.heal()

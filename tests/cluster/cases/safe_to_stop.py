@@ -17,7 +17,7 @@ def is_copied(cluster, leader):
     replicas = (cluster.slot(leader, 0, local=False) or {}).get("replicas", [])
     if any(replica["state"] == "full" for replica in replicas):
         return True
-    cluster.admin("/v1/admin/slots/0:transfer-leader", {"to": leader.id})
+    cluster.transfer(0, leader)
     leader.ask("POST", "/v1/admin/slots/0:full-sync", {"node": 3})
     return False
 
@@ -27,7 +27,7 @@ def run(context):
     first, second, third = cluster.nodes
     wait_until(lambda: second.get("/readyz?maintenance=1")[0] == 200, 60, "node 2 can stop")
     third.stop()
-    cluster.admin("/v1/admin/slots/0:transfer-leader", {"to": 1})
+    cluster.transfer(0, cluster.node(1))
     for _ in range(20):
         body = json.dumps({"payload": os.urandom(200000).hex()})
         wait_until(

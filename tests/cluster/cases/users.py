@@ -74,7 +74,7 @@ def change_leaders(behind):
     first, second = behind.staying
     for slot in range(behind.cluster.slot_count):
         other = second if behind.cluster.leader(slot, among=behind.staying) is first else first
-        behind.cluster.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": other.id}, among=behind.staying)
+        behind.cluster.transfer(slot, other, among=behind.staying)
     victim = behind.context.random.choice(behind.staying)
     victim.kill()
     victim.start().wait_ready()
