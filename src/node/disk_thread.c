@@ -392,9 +392,8 @@ static enum err run_write_part(struct node_disk_batch *batch, struct why *why)
     if (err == OK)
         err = lower_promises(batch, why);
 
-    /* Only a plain append takes the same time on all nodes, so only that says something about the disk. */
-    bool is_plain = !syncs_rows(batch) && !rewrites_log(&batch->write) && list_is_empty(&batch->write_tasks);
-    batch->sync_bytes = is_plain ? store_batch_bytes(batch->write.batch) : 0;
+    batch->sync.is_append = !syncs_rows(batch) && !rewrites_log(&batch->write) && list_is_empty(&batch->write_tasks);
+    batch->sync.bytes = store_batch_bytes(batch->write.batch);
 
     if (err == OK) {
         trigger_write_failpoints(batch, /* is_synced */ false);
@@ -410,7 +409,7 @@ static enum err run_write_part(struct node_disk_batch *batch, struct why *why)
 
     uint64_t now_us = node_now_us(node);
     stat_observe(&node->stats.fsync, now_us - began_us);
-    batch->sync_us = now_us - batch->write_began_us;
+    batch->sync.took_us = now_us - batch->write_began_us;
 
     /* The write batch is durable, so record each slot's new term, vote and last entry. The part UPKEEP syncs the
      * file. */

@@ -8,6 +8,7 @@
 
 #include "base/blob.h"
 #include "msg/msg.h"
+#include "node/health/health.h"
 #include "node/disk/space.h"
 #include "node/driver.h"
 #include "store/store.h"
@@ -118,9 +119,8 @@ struct node_disk_batch {
     /* results of each part */
     enum err err[NODE_DISK_PARTS];
     struct why why[NODE_DISK_PARTS];
-    uint64_t sync_us,
-        sync_bytes;         /* of a part WRITE that has only appended to the Raft log; otherwise sync_bytes is 0 */
-    uint64_t planned_bytes; /* what UPKEEP is to preallocate */
+    struct health_sync sync;        /* of WRITE */
+    uint64_t planned_bytes;         /* what UPKEEP is to preallocate */
     struct space_measurement space; /* the free space that UPKEEP has measured */
 };
 

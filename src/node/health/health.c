@@ -68,6 +68,7 @@ struct health {
     struct link links[NODE_MEMBERS_MAX];
     uint32_t hung_ms;
     bool is_ready;
+    bool wants_probe;
     uint64_t pardons; /* how often an operator has cleared the alarm */
 
     struct node_verdict verdict;
@@ -130,10 +131,21 @@ static struct frame_delay disk_bounds(const struct disk_delays *delays)
     return ret;
 }
 
-void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes)
+/* Only an append is the same work on all nodes. Other writes do more, so they cannot show that the disk has become
+ * slow. But they show whether it still is. */
+void health_note_sync(struct node *node, const struct health_sync *sync)
 {
-    node->health->syncs.total_us += took_us - MIN(took_us, bytes / WRITE_BYTES_PER_US);
-    node->health->syncs.count++;
+    struct disk_delays *syncs = &node->health->syncs;
+    uint64_t took_us = sync->took_us - MIN(sync->took_us, sync->bytes / WRITE_BYTES_PER_US);
+    syncs->total_us += sync->is_append ? took_us : MIN(took_us, syncs->latest_ms * 1000u);
+    syncs->count++;
+}
+
+bool health_take_probe(struct node *node)
+{
+    bool ret = node->health->wants_probe;
+    node->health->wants_probe = false;
+    return ret;
 }
 
 void health_note_ready(struct node *node, bool is_ready)
@@ -475,6 +487,7 @@ bool health_each_second(struct node *node)
     store_take_file_reads(node->store, &health->reads.count, &health->reads.total_us);
     end_second(&health->syncs);
     end_second(&health->reads);
+    health->wants_probe = health->syncs.latest_ms > VERDICT_MARGIN_MS;
 
     /* The ping that this very turn has sent cannot have an answer yet. */
     uint64_t now_ms = boot_now(node);
