@@ -33,6 +33,9 @@
  * bytes_per_sync and wal_bytes_per_sync write files to the disk while they grow. Otherwise the sync of a new table
  * would write all of it at once, and syncs of the Raft log would have to wait.
  *
+ * info_log_level: RocksDB writes to its own log only while it opens. Debian's version 7.8 aborts the process if such a
+ * write finds the disk full. Errors reach the store as results.
+ *
  * db_host_id is empty, or each table would contain the host name. */
 #include "store/forgotten.h"
 #include "store/rocks_options.h"
@@ -61,9 +64,8 @@ static const char all_options[] =
     "db_host_id=;"
     "stats_dump_period_sec=0;"
     "stats_persist_period_sec=0;"
-    "info_log_level=WARN_LEVEL;"
+    "info_log_level=HEADER_LEVEL;"
     "keep_log_file_num=2;"
-    "max_log_file_size=1048576;"
     "max_manifest_file_size=1;"
     "paranoid_file_checks=false;"
     "force_consistency_checks=true;"

@@ -74,9 +74,8 @@ START_TEST(all_settings_are_in_force)
         "allow_fallocate=false",
         "allow_mmap_reads=false",
         "allow_mmap_writes=false",
-        "info_log_level=WARN_LEVEL",
+        "info_log_level=HEADER_LEVEL",
         "keep_log_file_num=2",
-        "max_log_file_size=1048576",
         "db_write_buffer_size=134217728",
     };
     static const char *const of_family[] = {
