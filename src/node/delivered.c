@@ -235,8 +235,8 @@ bool node_disk_done(struct node *node, struct node_disk_batch *batch)
             process_apply_part(node, batch);
             break;
         case NODE_DISK_WRITE:
-            if (batch->sync.bytes > 0)
-                health_note_sync(node, &batch->sync);
+            if (batch->sync_bytes > 0)
+                health_note_sync(node, batch->sync_us, batch->sync_bytes);
             process_write_part(node, batch);
             break;
         case NODE_DISK_UPKEEP:

@@ -360,13 +360,33 @@ static bool rewrites_log(const struct disk_write *write)
     return write->moved_slot_plus_1 != 0 || write->renews_log || write->continues_renewal;
 }
 
-/* Writes and syncs the write batch. Then does the work on the files of the Raft log that the batch asks for. */
+/* Writes and syncs the write batch. Times the append to the Raft log alone, because only that is the same work on all
+ * nodes (health/). */
+static enum err write_and_sync(struct node_disk_batch *batch, struct why *why)
+{
+    struct node *node = batch->node;
+    struct store_batch *changes = batch->write.batch;
+    uint64_t rows_us = 0;
+    if (syncs_rows(batch)) {
+        uint64_t began_us = node_now_us(node);
+        enum err err = store_write_rows(node->store, changes, why);
+        if (err != OK)
+            return err;
+        rows_us = node_now_us(node) - began_us;
+    }
+
+    batch->sync_bytes = store_batch_bytes(changes);
+    enum err err = store_write_log(node->store, changes, why);
+    batch->sync_us = node_now_us(node) - batch->write_began_us - rows_us;
+    return err;
+}
+
+/* Writes the write batch. Then does the work on the files of the Raft log that the batch asks for. */
 static enum err write_batch(struct node_disk_batch *batch, struct why *why)
 {
     struct node *node = batch->node;
     struct disk_write *write = &batch->write;
-    enum err err = syncs_rows(batch) ? store_write(node->store, write->batch, /* sync */ true, why)
-                                     : store_write_log(node->store, write->batch, why);
+    enum err err = write_and_sync(batch, why);
 
     /* A move copies one slot's entries to the end of the log, so that old log files can be deleted. The slot is stored
      * plus 1, so that 0 can mean none. */
@@ -392,9 +412,6 @@ static enum err run_write_part(struct node_disk_batch *batch, struct why *why)
     if (err == OK)
         err = lower_promises(batch, why);
 
-    batch->sync.is_append = !syncs_rows(batch) && !rewrites_log(&batch->write) && list_is_empty(&batch->write_tasks);
-    batch->sync.bytes = store_batch_bytes(batch->write.batch);
-
     if (err == OK) {
         trigger_write_failpoints(batch, /* is_synced */ false);
         FAILPOINT("write.begin");
@@ -407,9 +424,7 @@ static enum err run_write_part(struct node_disk_batch *batch, struct why *why)
     if (err != OK)
         return err;
 
-    uint64_t now_us = node_now_us(node);
-    stat_observe(&node->stats.fsync, now_us - began_us);
-    batch->sync.took_us = now_us - batch->write_began_us;
+    stat_observe(&node->stats.fsync, node_now_us(node) - began_us);
 
     /* The write batch is durable, so record each slot's new term, vote and last entry. The part UPKEEP syncs the
      * file. */

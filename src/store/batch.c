@@ -30,13 +30,18 @@ void store_batch_free(struct store_batch *batch)
     free(batch);
 }
 
-void store_batch_clear(struct store_batch *batch)
+static void clear_rows(struct store_batch *batch)
 {
     batch->store->engine->ops->batch_clear(batch->rows);
-    raftlog_batch_clear(&batch->log);
     batch->bytes = 0;
     batch->count = batch->tombstones = batch->applied_count = 0;
     batch->has_removals = batch->is_copy = false;
+}
+
+void store_batch_clear(struct store_batch *batch)
+{
+    clear_rows(batch);
+    raftlog_batch_clear(&batch->log);
 }
 
 /* Bytes that RocksDB needs for an operation in addition to its key and value. */
@@ -183,6 +188,14 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
         err = raftlog_write(store->log, &batch->log, sync, why);
 
     store_batch_clear(batch);
+    return err;
+}
+
+enum err store_write_rows(struct store *store, struct store_batch *batch, struct why *why)
+{
+    assert(batch->store == store && !store->read_only);
+    enum err err = write_rows(store, batch, /* sync */ true, why);
+    clear_rows(batch);
     return err;
 }
 

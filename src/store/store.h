@@ -121,7 +121,9 @@ bool store_batch_has_removals(const struct store_batch *batch); /* whether it re
  * Errors: ERR_DISK_FAILED  the result is unknown: the process must stop and not write again
  *         ERR_REOPEN       a compaction met a damaged file: all writes fail until the store is opened again */
 MUST_USE enum err store_write(struct store *store, struct store_batch *batch, bool sync, struct why *why);
-/* Writes a batch that has no rows, and syncs the Raft log. Does not sync rows that were written earlier. */
+/* The two halves of store_write with sync. store_write_rows writes the rows, syncs them and all earlier ones, and
+ * removes them from the batch. store_write_log writes a batch that has no rows, and syncs only the Raft log. */
+MUST_USE enum err store_write_rows(struct store *store, struct store_batch *batch, struct why *why);
 MUST_USE enum err store_write_log(struct store *store, struct store_batch *batch, struct why *why);
 bool store_batch_has_rows(const struct store_batch *batch);
 

@@ -397,7 +397,8 @@ static enum step do_delay(struct world *world, const struct words *words)
     if (words->words_count < 3 || !word_to_number(words->word[2], &ms) || ms > STALL_MAX_MS)
         return STEP_UNKNOWN;
     for (node_id to = 1; to <= world->nodes; to++)
-        world->delay_ms[machine->id][to] = world->delay_ms[to][machine->id] = ms;
+        if (words_number(words, "to", to) == to)
+            world->delay_ms[machine->id][to] = world->delay_ms[to][machine->id] = ms;
     return STEP_OK;
 }
 

@@ -8,7 +8,6 @@
 
 #include "base/blob.h"
 #include "msg/msg.h"
-#include "node/health/health.h"
 #include "node/disk/space.h"
 #include "node/driver.h"
 #include "store/store.h"
@@ -119,7 +118,7 @@ struct node_disk_batch {
     /* results of each part */
     enum err err[NODE_DISK_PARTS];
     struct why why[NODE_DISK_PARTS];
-    struct health_sync sync;        /* of WRITE */
+    uint64_t sync_us, sync_bytes;   /* what WRITE has appended to the Raft log, and how long that took */
     uint64_t planned_bytes;         /* what UPKEEP is to preallocate */
     struct space_measurement space; /* the free space that UPKEEP has measured */
 };

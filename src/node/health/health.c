@@ -34,10 +34,12 @@ enum {
     FORGIVEN_MS = 600000,       /* a node that has been well for this long has no relapse, but a first verdict */
 };
 
-/* Who should rather lead: a node gives way to a voter with a lower number. FITNESS_BAD_LINK is added for each bad link,
- * so the voter that reaches most nodes leads, and speed decides among equals. The numbers are sent to peers. */
-enum fitness { FITNESS_WELL, FITNESS_FAR, FITNESS_SLOW, FITNESS_BAD_LINK, FITNESS_UNWILLING = UINT8_MAX };
-static_assert(FITNESS_BAD_LINK * NODE_MEMBERS_MAX < FITNESS_UNWILLING, "any number of bad links fits");
+/* Who should rather lead: a node gives way to a voter with a lower number. FITNESS_CUT is added for each link that is
+ * cut now, so the voter that reaches most nodes leads, and the verdict decides among equals. The numbers are sent to
+ * peers. */
+enum fitness { FITNESS_WELL, FITNESS_FAR, FITNESS_BAD_LINK, FITNESS_SLOW, FITNESS_CUT, FITNESS_UNWILLING = UINT8_MAX };
+enum { CUTS_MAX = NODE_MEMBERS_MAX / 2 }; /* a node with more reaches no majority */
+static_assert(FITNESS_CUT * (CUTS_MAX + 1) < FITNESS_UNWILLING, "every fitness fits into a byte");
 
 struct samples {
     uint16_t samples_ms[WINDOW]; /* a ring */
@@ -68,7 +70,6 @@ struct health {
     struct link links[NODE_MEMBERS_MAX];
     uint32_t hung_ms;
     bool is_ready;
-    bool wants_probe;
     uint64_t pardons; /* how often an operator has cleared the alarm */
 
     struct node_verdict verdict;
@@ -131,21 +132,10 @@ static struct frame_delay disk_bounds(const struct disk_delays *delays)
     return ret;
 }
 
-/* Only an append is the same work on all nodes. Other writes do more, so they cannot show that the disk has become
- * slow. But they show whether it still is. */
-void health_note_sync(struct node *node, const struct health_sync *sync)
+void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes)
 {
-    struct disk_delays *syncs = &node->health->syncs;
-    uint64_t took_us = sync->took_us - MIN(sync->took_us, sync->bytes / WRITE_BYTES_PER_US);
-    syncs->total_us += sync->is_append ? took_us : MIN(took_us, syncs->latest_ms * 1000u);
-    syncs->count++;
-}
-
-bool health_take_probe(struct node *node)
-{
-    bool ret = node->health->wants_probe;
-    node->health->wants_probe = false;
-    return ret;
+    node->health->syncs.total_us += took_us - MIN(took_us, bytes / WRITE_BYTES_PER_US);
+    node->health->syncs.count++;
 }
 
 void health_note_ready(struct node *node, bool is_ready)
@@ -233,12 +223,6 @@ static enum fitness fitness_of(enum node_cause cause)
     return table[cause];
 }
 
-/* Returns a fitness without what the bad links add. */
-static enum fitness speed_of(enum fitness fitness)
-{
-    return fitness % FITNESS_BAD_LINK;
-}
-
 /* A node that is stopping, or whose disk hangs now, could not commit anything. */
 static bool cannot_lead(const struct node *node)
 {
@@ -251,7 +235,7 @@ static enum fitness own_fitness(const struct node *node)
         return FITNESS_UNWILLING;
 
     const struct node_verdict *verdict = &node->health->verdict;
-    return speed_of(fitness_of(verdict->cause)) + FITNESS_BAD_LINK * verdict->bad_links;
+    return fitness_of(verdict->cause) + FITNESS_CUT * MIN(verdict->cut_links, (uint32_t)CUTS_MAX);
 }
 
 static enum fitness fitness_of_peer(const struct node *node, const struct peer *peer)
@@ -362,6 +346,11 @@ void health_receive(struct node *node, node_id from, const struct frame_clock *c
 
 /* ---- the verdict ------------------------------------------------------------------------------ */
 
+static bool calls_itself_slow(const struct frame_health *report)
+{
+    return report->fitness != FITNESS_UNWILLING && report->fitness % FITNESS_CUT == FITNESS_SLOW;
+}
+
 static struct node_verdict judge(const struct node *node)
 {
     const struct health *health = node->health;
@@ -381,7 +370,7 @@ static struct node_verdict judge(const struct node *node)
         struct frame_delay pings = ping_bounds(link, now_ms);
         if (link->waited_s >= CUT_S)
             pings.at_least_ms = waited_ms_of(link, now_ms);
-        bool is_peer_slow = speed_of(link->report.fitness) == FITNESS_SLOW && link->waited_s < STALE_S;
+        bool is_peer_slow = calls_itself_slow(&link->report) && link->waited_s < STALE_S;
         seen.peers[seen.peers_count++] = (struct observed_peer){.id = peer->member.id,
                                                                 .pings = pings,
                                                                 .distance_ms = link->distance_ms,
@@ -397,6 +386,7 @@ static struct node_verdict judge(const struct node *node)
 static bool update_verdict(struct node *node, const struct node_verdict *reached)
 {
     struct health *health = node->health;
+    health->verdict.cut_links = reached->cut_links; /* a fact, which needs no probation */
     bool is_milder = reached->cause == NODE_WELL || (is_slow(node) && fitness_of(reached->cause) != FITNESS_SLOW);
     if (is_milder && node->now_ms < health->trusted_ms)
         return true;
@@ -451,7 +441,7 @@ static void announce(struct node *node, bool has_changed, bool is_on_probation)
 static void pardon_if_cleared(struct node *node)
 {
     struct health *health = node->health;
-    bool had_alarm = fitness_of(health->verdict.cause) >= FITNESS_SLOW;
+    bool had_alarm = fitness_of(health->verdict.cause) > FITNESS_FAR;
     if (!had_alarm || alarm_is_raised(node, NODE_ALARM_DEGRADED))
         return;
 
@@ -487,7 +477,6 @@ bool health_each_second(struct node *node)
     store_take_file_reads(node->store, &health->reads.count, &health->reads.total_us);
     end_second(&health->syncs);
     end_second(&health->reads);
-    health->wants_probe = health->syncs.latest_ms > VERDICT_MARGIN_MS;
 
     /* The ping that this very turn has sent cannot have an answer yet. */
     uint64_t now_ms = boot_now(node);

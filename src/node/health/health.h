@@ -11,15 +11,8 @@ void health_new(struct node *node);
 void health_free(struct node *node);
 
 /* ---- observations ---------------------------------------------------------------------------- */
-/* A write with its sync. */
-struct health_sync {
-    uint64_t took_us, bytes;
-    bool is_append; /* it has only appended to the Raft log */
-};
-void health_note_sync(struct node *node, const struct health_sync *sync);
-/* Returns whether the caller should write something now, only to have it timed. A second without a sync counts as fast,
- * so this is true once a second after a slow sync, until one is fast. */
-bool health_take_probe(struct node *node);
+/* Records that writing `bytes` to the Raft log took took_us, with the sync. */
+void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes);
 /* Records for how long a read or write has hung; 0: none hangs. Returns whether health_may_lead may have changed. */
 bool health_note_hang(struct node *node, uint32_t hung_ms);
 /* Records whether this node is ready, apart from the verdict. */

@@ -183,16 +183,16 @@ struct node_verdict verdict_of(const struct observations *seen)
     if (seen->hung_ms != 0 && is_fast_or_far(&ret))
         ret = (struct node_verdict){.cause = NODE_HUNG_DISK, .own_ms = seen->hung_ms};
 
-    uint32_t bad_links = 0;
+    uint32_t cut_links = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
         if (seen->peers[i].is_slow)
             continue; /* it takes the blame for its links, and its clients avoid it */
         struct node_verdict link = judge_link(seen, &seen->peers[i]);
-        bad_links += link.cause != NODE_WELL;
+        cut_links += link.cause == NODE_CUT_LINK;
         if (link.cause != NODE_WELL && is_fast_or_far(&ret))
             ret = link;
     }
-    ret.bad_links = bad_links;
+    ret.cut_links = cut_links;
     return ret;
 }
 

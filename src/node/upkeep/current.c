@@ -3,7 +3,6 @@
  * can then report up to which time its knowledge of deletes is complete. The log cannot show that: a slot without
  * new entries may be idle, or this node may be cut off. */
 #include "node/disk/disk.h"
-#include "node/health/health.h"
 #include "node/state/clock.h"
 #include "node/upkeep/state.h"
 
@@ -13,17 +12,14 @@ void current_each_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
-    if (!time_is_known(node) || space_refuses_upkeep(node))
+    /* A record is due when the monotonic time has entered a new interval. So all slots are due together, and share
+     * one fsync. */
+    bool is_due =
+        upkeep->current_ms == 0 || node->now_ms / CURRENT_INTERVAL_MS != upkeep->current_ms / CURRENT_INTERVAL_MS;
+    if (!is_due || !time_is_known(node) || space_refuses_upkeep(node))
         return;
 
     if (replica_is_absent(group) || !replica_may(group, REPLICA_READ))
-        return;
-
-    /* A record is due when the monotonic time has entered a new interval. So all slots are due together, and share
-     * one fsync. The record also serves to time the disk. */
-    bool is_due =
-        upkeep->current_ms == 0 || node->now_ms / CURRENT_INTERVAL_MS != upkeep->current_ms / CURRENT_INTERVAL_MS;
-    if (!is_due && !health_take_probe(node))
         return;
 
     /* stale_ticks counts the Raft ticks since the replica last had every committed entry. A replica that has been
