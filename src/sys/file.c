@@ -36,9 +36,13 @@ static enum err err_of_errno(int error_number)
     }
 }
 
-/* Sets `why` to a text such as "cannot open 'x': Permission denied", and returns the error code for the errno. */
+/* Sets `why` to a text such as "cannot open 'x': Is a directory", and returns the error code for the errno. */
 static enum err fail(struct why *why, int error_number, const char *doing, const char *path)
 {
+    /* A service or a container runs as another user than the person who has made its files. */
+    if (error_number == EACCES)
+        return why_set(why, err_of_errno(error_number), "cannot %s '%s' as user %u: %s", doing, path,
+                       (unsigned)geteuid(), strerror(error_number));
     return why_set(why, err_of_errno(error_number), "cannot %s '%s': %s", doing, path, strerror(error_number));
 }
 
@@ -66,6 +70,11 @@ enum err file_open(const char *path, int flags, mode_t mode, int *ret_fd, struct
 
     *ret_fd = fd;
     return OK;
+}
+
+enum err file_check_writable(const char *path, struct why *why)
+{
+    return access(path, W_OK) == 0 ? OK : fail(why, errno, "write to", path);
 }
 
 enum err file_check_dir(const char *path, struct why *why)

@@ -80,6 +80,8 @@ struct file_disk {
 /* Returns the size and the free space of the file system that contains path. */
 MUST_USE enum err file_disk_of(const char *path, struct file_disk *ret_disk, struct why *why);
 
+/* Fails if this process may not write to the file or directory. Errors: ERR_NOT_FOUND, ERR_IO. */
+MUST_USE enum err file_check_writable(const char *path, struct why *why);
 /* Fails if the directory contains a FIFO, a socket or a device, because RocksDB could block forever in opening one.
  * Errors: ERR_IO. */
 MUST_USE enum err file_check_dir(const char *path, struct why *why);

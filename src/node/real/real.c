@@ -413,6 +413,8 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     open_options.max_background_jobs = options->store_threads;
 
     enum err err = file_make_dirs(options->data_dir, 0750, why);
+    if (err == OK) /* RocksDB would report a failed disk */
+        err = file_check_writable(options->data_dir, why);
     if (err != OK)
         return err;
     real_warn_of_open_directory(options->data_dir);
