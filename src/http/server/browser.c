@@ -59,8 +59,8 @@ static bool is_host_of_allowed_origin(const struct cors *cors, const char *name)
     return false;
 }
 
-/* Returns whether a Host header is safe from DNS rebinding: an IP address, a configured name, or a name without a
- * dot (`localhost`, a container), which an attacker cannot register. */
+/* Returns whether a Host header is safe from DNS rebinding: an IP address, a configured name, or a name that an
+ * attacker cannot register: one without a dot (`localhost`, a container), or Docker's name for its host. */
 static bool is_known_host(const struct http *http, const char *host)
 {
     char name[HOST_NAME_SIZE];
@@ -71,7 +71,7 @@ static bool is_known_host(const struct http *http, const char *host)
 
     if (!copy_host_name(host, name)) /* an IP address */
         return true;
-    if (strchr(name, '.') == NULL)
+    if (strchr(name, '.') == NULL || strcasecmp(name, "host.docker.internal") == 0)
         return true;
     return has_host_name(http->address, name) || has_host_name(http->admin_address, name) ||
            is_host_of_allowed_origin(&http->cors, name) || is_host_of_a_node(http, name);

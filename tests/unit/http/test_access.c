@@ -414,12 +414,20 @@ START_TEST(unknown_hosts_are_refused)
     static const struct {
         const char *host;
         int status;
-    } rows[] = {{"localhost:5001", 200},        {"127.0.0.1", 200},
-                {"10.1.2.3:80", 200},           {"[::1]:5001", 200},
-                {"lethe-1:5001", 200},          {"", 200},
-                {"evil.example.org:5001", 403}, {"evil.example.org.", 403},
-                {"127.0.0.1.evil.org", 403},    {"app.example.org", 200},
-                {"APP.example.org:99", 200},    {"x.app.example.org", 403}};
+    } rows[] = {{"localhost:5001", 200},
+                {"127.0.0.1", 200},
+                {"10.1.2.3:80", 200},
+                {"[::1]:5001", 200},
+                {"lethe-1:5001", 200},
+                {"", 200},
+                {"evil.example.org:5001", 403},
+                {"evil.example.org.", 403},
+                {"127.0.0.1.evil.org", 403},
+                {"app.example.org", 200},
+                {"APP.example.org:99", 200},
+                {"x.app.example.org", 403},
+                {"host.docker.internal:5001", 200},
+                {"host.docker.internal.evil.org", 403}};
     start_open("https://app.example.org");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         char host[100];
