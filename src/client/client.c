@@ -401,8 +401,10 @@ static enum err record_fault(struct client *client, struct client_reply *reply, 
                              struct why *why)
 {
     const char *text = client->error[0] != '\0' ? client->error : curl_easy_strerror(code);
-    buf_printf(&reply->faults, "%s: %s\n", reply->server, text);
-    return why_set(why, err, "%s: %s", reply->server, text);
+    /* A node without TLS just closes the connection, for which the TLS library has only a cryptic text. */
+    const char *hint = code == CURLE_SSL_CONNECT_ERROR ? "TLS failed (if the port has none, use http://): " : "";
+    buf_printf(&reply->faults, "%s: %s%s\n", reply->server, hint, text);
+    return why_set(why, err, "%s: %s%s", reply->server, hint, text);
 }
 
 /* Adds a 503 reply to the list of faults. Copies the first such reply to *first_503, which client_call returns if no

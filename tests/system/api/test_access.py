@@ -441,6 +441,12 @@ def ctl(daemon, *words, **environment):
     )
 
 
+def test_https_at_a_plain_port(daemon):
+    """lethectl says what to change."""
+    seen = ctl(daemon, "get", "2/a")
+    check(seen.returncode != 0 and "use http://" in seen.stderr, seen.stderr)
+
+
 def test_tls(_daemon):
     """HTTPS with tokens. A client without the CA certificate cannot connect, the server certificate can be replaced
     while the server runs, and lethectl accepts a CA certificate."""
