@@ -232,7 +232,7 @@ def test_only_the_node_itself_says_that_it_can_stop():
 
 
 def test_rolling_restart_takes_names():
-    """a name means the node that stays, and an unknown one stops the script before any restart"""
+    """a name means the node that stays, and the command gets it; an unknown one stops the script before any restart"""
     nodes = [
         {"id": number, "name": name, "http_address": f"127.0.0.1:{number}", "leaving": number == 3}
         for number, name in ((1, "db1"), (2, "db2"), (3, "db2"))
@@ -241,11 +241,11 @@ def test_rolling_restart_takes_names():
     def restart(*names):
         with Scripted((200, {"nodes": nodes}), said_by(2), said_by(2)) as proxy:
             return ops(
-                "rolling-restart", "--wait", "1m", "--command", 'echo "ran $NODE" >&2', *names, server=proxy.name
+                "rolling-restart", "--wait", "1m", "--command", 'echo "ran $NODE $NAME" >&2', *names, server=proxy.name
             )
 
     code, _, err = restart("db2")
-    check(code == 0 and err == "ran 2\n", f"{code} {err}")
+    check(code == 0 and err == "ran 2 db2\n", f"{code} {err}")
     code, _, err = restart("db2", "db9")
     check(code == 1 and "has no node db9" in err and "ran" not in err, f"{code} {err}")
 
