@@ -25,6 +25,14 @@ DOMAIN = "default.svc.cluster.local"
 UNVERIFIED = ssl._create_unverified_context()
 
 
+def value_of(variable, template):
+    """The value of an environment variable. It may come from a label of the pod, and is empty without that label."""
+    if "value" in variable:
+        return variable["value"]
+    label = re.fullmatch(r"metadata\.labels\['(.+)'\]", variable["valueFrom"]["fieldRef"]["fieldPath"])[1]
+    return template["metadata"]["labels"].get(label, "")
+
+
 class Kube:
     """FOLDER/setup.json has the project, the image, the objects, and a port of this machine for each pod."""
 
@@ -111,7 +119,7 @@ class Kube:
             for source in container.get("envFrom", [])
             for name, value in self.secret(source["secretRef"]["name"]).items()
         }
-        environment.update({one["name"]: one["value"] for one in container.get("env", [])})
+        environment.update({one["name"]: value_of(one, template) for one in container.get("env", [])})
         words = [
             "--name",
             self.container(pod),
