@@ -1,10 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# A Lethe cluster of three containers, for Compose v2 or docker-compose 1.29:
-#
-#   docker compose -f conf/compose/docker-compose.yaml up -d
-#   curl http://127.0.0.1:5001/v1/cluster?pretty=1
-#
-# README.md in this folder describes the settings and the operation. The nodes may start in any order.
+# A Lethe cluster of three containers, for Compose v2 or docker-compose 1.29. README.md in this folder says how to name,
+# start and operate it. The nodes may start in any order.
 x-node: &node
   image: ${LETHE_IMAGE:-lethe:latest}
   # node1 builds the image for all three.
