@@ -48,6 +48,12 @@ def every_command_has_a_test():
         check(re.search(place, text), f"{path} no longer runs '{command}'")
 
 
+def old_curl_suffices():
+    """Ubuntu 22.04 and macOS 12 have a curl without --json. Only the pages in docs use it, whose index says so."""
+    for path in (pathlib.Path(ROOT, "README.md"), *pathlib.Path(ROOT, "conf").rglob("*.md")):
+        check("--json" not in path.read_text(encoding="utf-8"), f"{path} needs curl 7.82")
+
+
 @contextlib.contextmanager
 def serving(command, port, path, **environment):
     """Runs a command during a block, which begins when the path is served."""
@@ -103,6 +109,7 @@ def main():
         os.environ.pop(name, None)
     runner = Runner()
     runner.run("every command has a test", every_command_has_a_test)
+    runner.run("the first pages work with an old curl", old_curl_suffices)
     runner.run("make run, the blocks of commands, and make assistant", run_node_and_assistant)
     runner.run("make chat", run_chat)  # last, because it installs more
     return runner.finish()
