@@ -23,6 +23,7 @@ import urllib.parse
 
 from tests.lib import ROOT, Skip, ask, check, equal, free_port, retry
 from tests.system.guides.readme import DOCKER_COMMAND
+from tests.system.guides.run import faults_by_section, read_page, run_script
 
 from . import pods
 from .engine import command, docker, run_in_turn
@@ -34,6 +35,8 @@ STALENESS_MAX_S = 5  # of a local read; see docs/reference/api.md
 IMAGE_MAX_BYTES = 280 * 1000 * 1000
 CHANNELS = [f"room/{n}" for n in range(12)]
 PROOF_FILES = ["4712.json", "4712.json.salt", "keys.txt"]
+SCENARIO = "conf/compose/scenario.md"
+SCENARIO_TOOLS = ("curl", "awk", "grep", "sed", "seq", "sleep", "tail")  # all that it needs besides Docker
 SEND_SECRET = "ctl send 2/erased secret --from-uid ann\n"
 
 
@@ -54,11 +57,17 @@ def commands_of(*headings):
     """The commands of these items of README.md."""
     script = ""
     for heading in headings:
-        item = readme().partition(f"- **{heading}.**")[2].partition("\n- **")[0]
+        item = readme().partition(f"- **{heading}.**")[2]
+        item = re.split(r"\n- \*\*|\n#", item)[0]
         lines = re.findall("^      (.*\n)", item, re.M)
         check(lines, f"README.md has no commands for '{heading}'")
         script += "".join(lines)
     return script
+
+
+def first_commands():
+    """The commands with which README.md begins: (those that name the cluster, those that try it)."""
+    return re.findall(r"(?:^    .*\n)+", readme().partition("\n## ")[0], re.M)
 
 
 class Set:
@@ -87,11 +96,33 @@ class Set:
         """Runs the commands of these items of README.md in one shell, and returns their output."""
         return self.sh(f'cd "{os.path.dirname(COMPOSE_FILE)}"\n{commands_of(*headings)}', **environment)
 
-    def sh(self, script, **environment):
-        """Runs commands of a page with the Compose of this machine, and returns their output."""
+    def adapt(self, script):
+        """Gives commands of a page the Compose of this machine, and the ports of this cluster."""
         script = script.replace("docker compose", " ".join(self.compose_words))
-        environment = dict(self.environment, COMPOSE_PROJECT_NAME=self.project, **environment)
-        return command(["sh", "-ec", script], 900, **environment)[1]
+        return re.sub(r"\b500([123])\b", lambda port: str(self.ports[int(port[1])]), script)
+
+    def sh(self, script, **environment):
+        """Runs commands of a page, and returns their output. The two variables outrank a developer's own .env."""
+        environment = dict(self.environment, COMPOSE_PROJECT_NAME=self.project, COMPOSE_FILE=COMPOSE_FILE) | environment
+        return command(["sh", "-ec", self.adapt(script)], 900, **environment)[1]
+
+    @contextlib.contextmanager
+    def clone(self):
+        """Yields a function that runs commands in conf/compose of a new clone, which has named its cluster as README.md
+        says. It is as private as a reader's can be."""
+        with tempfile.TemporaryDirectory() as root:
+            folder = pathlib.Path(root, "lethe", "conf", "compose")
+            shutil.copytree(os.path.dirname(COMPOSE_FILE), folder, ignore=shutil.ignore_patterns(".env", "auth"))
+
+            def sh(script, **environment):
+                script = f'umask 077; cd "{folder}"\n{self.adapt(script)}'
+                return command(["sh", "-ec", script], 300, **self.environment, **environment)[1]
+
+            sh(first_commands()[0])
+            try:
+                yield sh
+            finally:
+                sh("docker compose down -v -t 3")
 
     def remove_volume(self, node):
         docker("rm", "-f", self.container(node))
@@ -334,6 +365,67 @@ def starts_with_one_command(one):
     finally:
         one.down()
         docker("rmi", image, may_fail=True)
+
+
+def plays_the_scenario(one):
+    """scenario.md, in a POSIX shell that finds only Docker, curl and a few common tools"""
+    page = pathlib.Path(ROOT, SCENARIO).read_text(encoding="utf-8")
+    ((_, steps),) = read_page(one.adapt(page).replace("-p lethe-scenario", f"-p {one.project}"))
+    with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryDirectory() as tools:
+        for tool in (one.compose_words[0], *SCENARIO_TOOLS):
+            os.symlink(shutil.which(tool), os.path.join(tools, tool))
+        results = run_script(steps, folder, os.environ | one.environment | {"PATH": tools}, str, "/bin/sh")
+    faults = [fault for section in faults_by_section(SCENARIO, results).values() for fault in section]
+    check(not faults, "\n".join(faults))
+    equal(docker("volume", "ls", "-q", "--filter", f"name={one.project}_"), "", "the volumes that are left")
+
+
+def clones_keep_apart(one):
+    """the first commands of README.md; a second clone does not see the cluster, and its `down -v` leaves the data"""
+    with one.clone() as first, one.clone() as second:
+        text = first(first_commands()[1])
+        check('"payload": "hello"' in text, text)
+        first("docker compose up -d")
+        equal(second("docker compose ps -q"), "", "the containers of the second clone")
+        second("docker compose down -v")
+        one.wait_ready(NODES)
+        first(commands_of("Trying a network failure"))
+        one.wait_ready(NODES)
+        equal(retry(lambda: one.messages(1, "room-1", "linearizable"), PATIENCE, "a read"), [(1, "hello")], "messages")
+
+
+def requires_tokens(one):
+    """the commands of README.md for tokens; if a node cannot read the file, it names its user"""
+    with one.clone() as sh:
+        sh(commands_of("Tokens").replace(">>auth/tokens", ">>auth/tokens 2>printed"))
+        secret = sh("tail -n 1 printed")
+        one.wait_ready(NODES)
+        for node in NODES:
+            equal(one.call(node, "GET", "/v1/cluster")[0], 401, f"the status of node {node} without a token")
+        for words in ("run --rm -T lethectl", "exec -T -e LETHE_TOKEN node1 lethectl"):
+            text = sh(f"docker compose {words} status", LETHE_TOKEN=secret)
+            check("3: 3 ready" in text, text)
+        text = sh("chmod 600 auth/tokens; ! docker compose run --rm -T node1")
+        check("'/auth/tokens' as user 10001: Permission denied" in text, text)
+
+
+def runs_in_a_folder(one):
+    """with a folder of another owner, a node names its user; it starts with the folder that README.md makes"""
+    name = f"{one.project}-alone"
+    with tempfile.TemporaryDirectory() as folder:
+        os.chmod(folder, 0o755)
+        for place in ("/var/lib/lethe", "/var/lib/lethe/data"):
+            code, text = command(["docker", "run", "--rm", "-v", f"{folder}:{place}", one.image], may_fail=True)
+            check(code != 0 and "as user 10001: Permission denied" in text, f"{place}: exited with {code}: {text}")
+
+        as_root = ["docker", "run", "--rm", "-u", "0", "-v", f"{folder}:/host", "--entrypoint", "sh", one.image, "-ec"]
+        try:
+            command([*as_root, commands_of("A folder instead of a volume").replace("sudo ", "FOLDER=/host/1; ")])
+            docker("run", "-d", "--name", name, "-v", f"{folder}/1:/var/lib/lethe", one.image)
+            retry(lambda: docker("exec", name, "lethectl", "send", "2/room", "hello"), PATIENCE, "it accepts a message")
+        finally:
+            docker("rm", "-f", name)
+            command([*as_root, "rm -rf /host/1"])
 
 
 def starts_in_any_order(one):
@@ -626,7 +718,7 @@ def waits_after_two_lost_volumes(one):
 
 
 def survives_new_containers(one):
-    """an upgrade under load that waits only for /readyz: new containers with the old volumes, one by one"""
+    """an upgrade under load, when ids and names differ: new containers with the old volumes, one by one"""
     with Load(one) as work:
         before = {one.container(node) for node in NODES}
         one.follow_readme("Upgrade")
@@ -730,7 +822,11 @@ TESTS = [
     runs_read_only,
     refuses_to_be_open,
     single_container_erases,
+    runs_in_a_folder,
     starts_with_one_command,
+    plays_the_scenario,
+    clones_keep_apart,
+    requires_tokens,
     starts_in_any_order,
     all_become_healthy,
     any_node_answers,
@@ -739,12 +835,12 @@ TESTS = [
     comes_back_by_itself,
     survives_a_partition,
     restarts_as_a_whole,
-    survives_new_containers,
     lethectl_works_inside,
     saves_over_tls,
     is_watched,
     replaces_a_lost_volume,
     refuses_an_old_volume,
+    survives_new_containers,
     waits_after_two_lost_volumes,
     saves_and_restores,
     restored_node_waits,

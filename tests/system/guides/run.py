@@ -70,7 +70,7 @@ def mismatch(step, output):
     return None
 
 
-def run_script(steps, folder, environment, replace):
+def run_script(steps, folder, environment, replace, shell="bash"):
     """Returns [(step, exit code, output)]. The exit code is None if the step was not reached or did not end."""
     lines = []
     for number, step in enumerate(steps):
@@ -87,7 +87,7 @@ def run_script(steps, folder, environment, replace):
     fault = ""
     try:
         done = subprocess.run(
-            ["bash", path],
+            [shell, path],
             cwd=start,
             env=environment,
             timeout=SECONDS,
