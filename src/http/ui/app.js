@@ -712,8 +712,13 @@ async function oldestUnpurged() {
 }
 
 // The progress of a delete or a job is {applied, purged, confirmed, waits}: which steps are done, and texts that say
-// what the remaining steps wait for.
+// what the remaining steps wait for. `applying` says how far the first step has come, if it has begun. With
+// `hasNoConsumer`, there is no last step.
 const STEPS = ["applied", "purged", "confirmed"];
+
+// The list lacks the consumers that the token may not see. If a purged delete is not confirmed, there is such a one.
+const hasNoConsumer = (status) => !status.consumers?.length && status.confirmed_everywhere !== null &&
+  (status.confirmed_everywhere || !status.purged_everywhere);
 
 function consumersOf(status) {
   if (status.confirmed_everywhere === null) return ["slot 0, which has the list of consumers"];
@@ -739,7 +744,14 @@ async function progressOfDelete(id) {
     replica.blocked_by.join(", ") || (replica.state === "applied" ? "next purge" : replica.state);
   const late = status.replicas.filter((replica) => !hasDoneNextStep(replica));
   const waits = [...nodesByReason(late.map((replica) => [replica.node, reasonOf(replica)])), ...consumersOf(status)];
-  return { applied, purged, confirmed: status.confirmed_everywhere, waits };
+  return {
+    applied,
+    applying: `applied on ${status.replicas.length - late.length} of ${status.replicas.length}`,
+    purged,
+    confirmed: status.confirmed_everywhere,
+    hasNoConsumer: hasNoConsumer(status),
+    waits,
+  };
 }
 
 async function progressOfJob(job) {
@@ -754,8 +766,10 @@ async function progressOfJob(job) {
   return {
     messages: status.message_count,
     applied,
+    applying: job.state === "running" && "being applied",
     purged: status.purged_everywhere,
     confirmed: status.confirmed_everywhere,
+    hasNoConsumer: hasNoConsumer(status),
     waits: waits.filter(Boolean),
   };
 }
@@ -775,10 +789,12 @@ async function progressOfAll(items, idOf, progressOf) {
 }
 
 function stepsOf(progress) {
-  const next = STEPS.findIndex((step) => !progress[step]);
-  return el("ol", { class: "steps" }, STEPS.map((step, i) => {
+  const steps = progress.hasNoConsumer ? STEPS.slice(0, -1) : STEPS;
+  const next = steps.findIndex((step) => !progress[step]);
+  return el("ol", { class: "steps" }, steps.map((step, i) => {
     if (next < 0 || i < next) return el("li", { class: "done" }, step);
-    return el("li", { class: i === next ? "next" : "later" }, "not " + step);
+    const text = (step === "applied" && progress.applying) || "not " + step;
+    return el("li", { class: i === next ? "next" : "later" }, text);
   }));
 }
 
