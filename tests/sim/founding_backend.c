@@ -1080,7 +1080,10 @@ static void check_end(struct founding *founding, const struct outcome *outcome)
         /* Clusters that have no member in common never meet. */
         bool has_grown_apart = founding->restores > 0 && were_all_grown && count_members(live(founding, id)) > 1 &&
                                members_find(node_members(live(founding, id)), taker_id) == NULL;
-        if (err == OK && takers > 0 && !cluster_identity_is_same(own, &taker) && !has_grown_apart)
+        /* Empty nodes that list only each other cannot know of a cluster that is down. */
+        bool was_left_out = takers > 0 && !was_single(founding, &taker) &&
+                            members_find(node_members(live(founding, taker_id)), id) == NULL;
+        if (err == OK && takers > 0 && !cluster_identity_is_same(own, &taker) && !has_grown_apart && !was_left_out)
             world_fail(world, "I47: two clusters take messages, the second at node %llu", LLU(id));
         takers += err == OK;
         were_all_grown &= err != OK || count_members(live(founding, id)) > 1;
