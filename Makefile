@@ -11,11 +11,20 @@
 #   FEATURE_LEVEL=n           build with a lower feature level (for tests)
 #   BUILD=folder              folder for products (default: build, or build-<sanitizer>)
 #   TESTED_ROCKSDB=x.y        build with this version of RocksDB, in order to test it (see CONTRIBUTING.md)
+#   ROCKSDB_LIBS=flags        link with these in place of -lrocksdb, as the Debian package does
 #   T=module                  with `make unit`: only the tests of this module; also module/suite, module/test
 #   CC AR PKG_CONFIG          the tools; CPPFLAGS, CFLAGS, LDFLAGS and LDLIBS follow our flags, so they override them
 #   CROSS_COMPILE=prefix      prefix of these tools for a cross build, such as aarch64-linux-gnu-
 #   CC_FOR_BUILD=cc           in a cross build: compiles the tools that run during the build
 #   EMULATOR=command          in a cross build: runs the programs, for manual pages, `make unit` and `make demo-check`
+
+# Stops with the reason if this system cannot build Lethe. It comes first, because the rest needs a newer make than that
+# of macOS, and GNU tools.
+check_system = $(if $(shell PKG_CONFIG='$(PKG_CONFIG)' TESTED_ROCKSDB='$(TESTED_ROCKSDB)' \
+               scripts/install-deps --system || echo refused),$(error this system cannot build Lethe))
+ifneq ($(shell uname -s),Linux)
+$(check_system)
+endif
 
 empty :=
 comma := ,
@@ -107,19 +116,12 @@ NEED_lethe-bench := load $(NEED_load)
 JEMALLOC ?= $(if $(SANITIZE),0,$(shell $(PKG_CONFIG) --exists jemalloc && echo 1))
 PACKAGES_lethed = $(if $(filter 1,$(JEMALLOC)),jemalloc)
 
-# A purge relies on details that RocksDB changes between versions, so the build accepts only those that CI tests: the
-# ones of Debian 12 and 13. RocksDB's header with the version is C++, so pkg-config is asked.
-TESTED_ROCKSDB := 7.8 9.10
-FOUND_ROCKSDB = $(call once,FOUND_ROCKSDB,$(shell $(PKG_CONFIG) --modversion rocksdb | cut -d . -f 1,2))
-check_rocksdb = $(if $(filter $(TESTED_ROCKSDB),$(FOUND_ROCKSDB)),,$(error RocksDB $(FOUND_ROCKSDB) is not tested with \
-    Lethe, and an erasure could leave bytes with it. Use a tested version ($(TESTED_ROCKSDB)), as Debian 12 and 13 have. \
-    To test this one, run 'make TESTED_ROCKSDB=$(FOUND_ROCKSDB) test-libraries', and see "Another RocksDB" in CONTRIBUTING.md))
-
 # $(call once,NAME,text) in the definition of NAME: computes it when it is first used, and never if nothing is built.
 once = $(eval $(1) := $$(2))$(2)
 pkg_config = $(shell $(PKG_CONFIG) $(1) $(sort $(foreach r,$(2),$(PACKAGES_$(r)))))$(if $(filter 0,$(.SHELLSTATUS)),, \
-             $(error a library or $(PKG_CONFIG) is missing: run scripts/install-deps build))$(if $(filter store,$(2)),$(check_rocksdb))
-libs = $(call pkg_config,--libs,$(1)) -lm $(LDLIBS)
+             $(error a library or $(PKG_CONFIG) is missing: run scripts/install-deps build))$(if $(filter store,$(2)),$(check_system))
+ROCKSDB_LIBS ?= -lrocksdb
+libs = $(patsubst -lrocksdb,$(ROCKSDB_LIBS),$(call pkg_config,--libs,$(1))) -lm $(LDLIBS)
 archives = $(foreach r,$(1),$(BUILD)/lib/$(r).a)
 
 # ---- flags ------------------------------------------------------------------------------------

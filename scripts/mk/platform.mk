@@ -9,7 +9,7 @@ GOALS ?= demo test-libraries
 # Right after the demo, the system has only what a reader of the README has.
 PLATFORM_GOALS = $(patsubst demo,demo readme-check,$(GOALS))
 
-.PHONY: platform-check arm64-check test-libraries clang-check
+.PHONY: platform-check arm64-check test-libraries rocksdb-check clang-check
 platform-check: ## run the demo, the README and the tests that depend on libraries in a new Debian 13, as an ordinary user (SUITE= GOALS=)
 	$(Q)scripts/platform-check $(SUITE) 'for goal in $(PLATFORM_GOALS); do make -s WERROR=1 $$goal; done'
 
@@ -29,6 +29,10 @@ test-libraries:
 	    -- "api-check T='$(LIBRARY_API_TESTS)'" \
 	    -- formats-check "requirements-check T=names" \
 	    -- "build: -j$(JOBS) $(BUILD)/unit/store $(BUILD)/unit/http" "unit T=store ROUNDS=0.2" "unit T=http ROUNDS=0.2"
+
+rocksdb-check: test-libraries ## test a version of RocksDB in depth (TESTED_ROCKSDB= one that the build refuses)
+	$(Q)$(RUN_STEPS) "unit T=store ROUNDS=3"
+	$(Q)$(RUN_SUITE).cluster.run --only erasure_campaign --rounds 500
 
 clang-check: ## build with clang, and run the demo
 	$(Q)scripts/install-deps build fuzz

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements engine.h with the C API of RocksDB 7.8 or 9.10.
+/* Implements engine.h with the C API of RocksDB.
  *
  * RocksDB returns errors as text, which only this file converts to codes:
  * - `Corruption` while opening becomes ERR_LOG_TOO_SHORT: the node has lost data.

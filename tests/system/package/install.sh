@@ -140,15 +140,70 @@ plan_with_rocksdb() {
     MAKEFLAGS='' PKG_CONFIG_PATH=$temp/pkgconfig make --dry-run BUILD="$temp/build" "$temp/build/src/store/rocks.o" "$@" 2>&1
 }
 
+# The command of the README, which each refusal must name.
+docker_demo=$(grep '^    docker build --target demo ' README.md)
+
 refuses_untested_rocksdb() {
-    for version in 7.9 9.1 9.11 10.10; do
+    for version in 6.11 7.7 9.12 10.10; do
         said=$(plan_with_rocksdb "$version.1") && echo "$version is accepted" && return 1
-        echo "$said" | grep "RocksDB $version is not tested.*make TESTED_ROCKSDB=$version " || return 1
+        echo "$said" | grep "has RocksDB $version, but" || return 1
     done
-    plan_with_rocksdb 7.8.3 && plan_with_rocksdb 9.10.0 && plan_with_rocksdb 10.10.1 TESTED_ROCKSDB=10.10
+    range=$(echo "$said" | sed -n 's/.*Lethe needs \(.*\)\.$/\1/p')
+    grep "needs RocksDB $range," docs/reference/sizing.md || return 1
+    for version in 7.8.3 7.10.2 8.9.1 9.2.1 9.11.2; do
+        plan_with_rocksdb $version || return 1
+    done
+    plan_with_rocksdb 10.10.1 TESTED_ROCKSDB=10.10
+}
+
+# fake PROGRAM SCRIPT: adds a program to the system of is_refused.
+fake() {
+    rm -f "$temp/system/$1"
+    printf '#!/bin/sh\n%s\n' "$2" >"$temp/system/$1" && chmod +x "$temp/system/$1"
+}
+
+# A system with only the basic tools.
+new_system() {
+    rm -rf "$temp/system" && mkdir "$temp/system" &&
+        for program in make sh uname cat cut sed sort head tail tr grep find xargs mktemp rm sleep env nproc; do
+            ln -s "$(command -v $program)" "$temp/system" || return 1
+        done
+}
+
+# is_refused REASON: both commands of the README give this reason and the command for Docker, and install nothing.
+is_refused() {
+    for goal in demo test; do
+        rm -f "$temp/updated"
+        env -i PATH="$temp/system" make BUILD="$temp/build" $goal >"$temp/refusal" 2>&1 && return 1
+        cat "$temp/refusal"
+        grep -q "$1" "$temp/refusal" && grep -qxF "$docker_demo" "$temp/refusal" &&
+            [ ! -e "$temp/installed" ] || return 1
+    done
+}
+
+# The make of macOS must stop in the first lines of the Makefile. The later ones would call cat.
+refuses_macos() {
+    new_system && rm "$temp/system/cat" && fake uname 'echo Darwin' && is_refused 'only on Linux, and this is Darwin' &&
+        ! grep 'cat:' "$temp/refusal"
+}
+
+refuses_without_apt() {
+    new_system && is_refused 'has no apt; install .* rocksdb'
+}
+
+# refuses_apt CANDIDATE REASON: as on a new system, apt knows its packages only after an update.
+refuses_apt() {
+    new_system && fake id 'echo 0' && fake dpkg-query 'exit 1' &&
+        fake apt-get "case \$* in *update) : >$temp/updated ;; *) : >$temp/installed ;; esac" &&
+        fake apt-cache "[ ! -e $temp/updated ] || printf '  Installed: (none)\\n  Candidate: $1\\n'" && is_refused "$2"
 }
 
 run "the build refuses a RocksDB that is not tested" refuses_untested_rocksdb
+run "macOS is refused" refuses_macos
+run "a system without apt and the libraries is refused" refuses_without_apt
+run "an old RocksDB is refused before anything is installed" refuses_apt 6.11.4-3 'has RocksDB 6.11, but'
+run "so is a new one" refuses_apt 1:10.4.2-1 'has RocksDB 10.4, but'
+run "so is a system without RocksDB" refuses_apt '(none)' 'apt has no package librocksdb-dev'
 run "make install" make_it install /opt/lethe
 run "all files are installed" has_all
 run "no file contains a path of the build folder" names_no_build
