@@ -10,8 +10,10 @@
 # scripts/base-image creates one without a registry. For a cluster of three nodes see conf/compose and
 # conf/kubernetes.
 ARG BASE=debian:13-slim
+# The system that builds the package. It may be older than BASE.
+ARG BUILD_BASE=${BASE}
 
-FROM ${BASE} AS build
+FROM ${BUILD_BASE} AS build
 WORKDIR /src
 # A separate layer, which is reused when only the source changes.
 COPY scripts/install-deps scripts/install-deps
@@ -19,6 +21,11 @@ RUN scripts/install-deps build deb
 COPY . .
 # `make release` takes its packages from this stage.
 RUN make deb
+
+# The demo, for a system that cannot build Lethe. README.md has the command.
+FROM build AS demo
+ENV BIN=build/deb/lethe/build/bin
+CMD ["scripts/demo"]
 
 FROM ${BASE}
 COPY --from=build /src/build/deb/lethe_*.deb /tmp/
@@ -53,6 +60,6 @@ ARG VERSION=unknown
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="lethe" \
       org.opencontainers.image.description="Replicated message store with range deletes" \
-      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.licenses="Apache-2.0 AND BSD-3-Clause AND BSD-2-Clause" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"

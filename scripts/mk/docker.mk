@@ -9,11 +9,19 @@ REVISION = $(shell git rev-parse --short HEAD 2>/dev/null)
 .PHONY: docker docker-check kubernetes-check ops-check
 docker: ## build the container image (BASE= TAG=)
 	$(if $(filter lethe-base:%,$(BASE)),$(Q)scripts/base-image $(BASE))
-	$(Q)docker build --build-arg BASE=$(BASE) --build-arg VERSION=$(VERSION) \
-	    --build-arg REVISION=$(REVISION) -t $(TAG) .
+	$(Q)docker build --build-arg BASE=$(BASE) $(BUILD_BASE:%=--build-arg BUILD_BASE=%) \
+	    --build-arg VERSION=$(VERSION) --build-arg REVISION=$(REVISION) -t $(TAG) .
 
 docker-check: $(BUILD)/bin/lethe-bench $(BUILD)/bin/lethectl kubernetes-check ## test the container image, conf/compose and conf/kubernetes; skipped without a container engine
+	$(Q)MAKE="$(MAKE)" scripts/run-tests docker-cluster-check docker-demo-check
+
+# The parts of docker-check.
+.PHONY: docker-cluster-check docker-demo-check
+docker-cluster-check:
 	$(Q)$(RUN_SUITE).system.docker.run
+
+docker-demo-check:
+	$(Q)$(RUN_SUITE).system.docker.demo
 
 kubernetes-check: ## decode conf/kubernetes with the types of Kubernetes; skipped without Go
 	$(Q)$(RUN_SUITE).system.kubernetes.run

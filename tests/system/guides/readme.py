@@ -17,10 +17,12 @@ from .run import faults_by_section, read_page, run_script
 
 PAGE = pathlib.Path(ROOT, "README.md").read_text(encoding="utf-8")
 DOCKER_COMMAND = "docker compose -f conf/compose/docker-compose.yaml up -d"
+DOCKER_DEMO = "docker build --target demo -t lethe-demo . && docker run --rm lethe-demo"
 RUN_HERE = {"make run", "make assistant", "make chat"}
 # {command: (the file that runs it, a pattern for the place)}
 RUN_ELSEWHERE = {
     "make demo": ("scripts/mk/platform.mk", r"GOALS \?= demo "),
+    DOCKER_DEMO: ("tests/system/docker/demo.py", r"DOCKER_DEMO\.replace"),
     "make test": (".ci/run", r'"make test" '),
     DOCKER_COMMAND: ("tests/system/docker/run.py", r"\{DOCKER_COMMAND\}"),
 }
