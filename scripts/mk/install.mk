@@ -4,7 +4,7 @@
 #   make install                          below /usr/local; configuration in /etc/lethe
 #   make install PREFIX=/usr DESTDIR=dir  for packaging: below dir as if it were /
 #   make uninstall                        removes installed files, but not data and changed configuration
-#   make deb                              $(BUILD)/deb/lethe_VERSION+SYSTEM_ARCHITECTURE.deb
+#   make deb                              $(BUILD)/deb/lethe_VERSION_ARCHITECTURE.deb
 SYSCONFDIR ?= /etc
 UNITDIR ?= $(PREFIX)/lib/systemd/system
 SYSUSERSDIR ?= $(PREFIX)/lib/sysusers.d
@@ -94,13 +94,10 @@ next: $(NEXT_PROGRAMS) ## build the programs with another version, for testing u
 
 # ---- the Debian package -----------------------------------------------------------------------
 DEB_TREE = $(BUILD)/deb/lethe
-# A package needs the libraries of the system that has built it. Its version ends with that system, as in 0.1.0+deb12,
-# so the package for the next Debian counts as an upgrade.
-DEB_SYSTEM = $(shell . /etc/os-release && echo "$$ID$$VERSION_ID" | sed 's/^debian/deb/')
 # $(call build_deb,VERSION,ENVIRONMENT): builds in the copy of the tree. The settings of this make are not passed on.
 define build_deb
 $(Q)cd $(DEB_TREE) && rm -rf debian && cp -R conf/debian debian && echo '$(1)' >VERSION && \
-    sed -i '1s/(.*)/($(subst -,~,$(1))+$(DEB_SYSTEM))/' debian/changelog && \
+    sed -i '1s/(.*)/($(subst -,~,$(1)))/' debian/changelog && \
     env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS $(2) DEB_BUILD_OPTIONS="$${DEB_BUILD_OPTIONS:-nocheck terse}" \
     dpkg-buildpackage --build=binary --no-sign --no-pre-clean --check-builddeps $(if $(DEB_BUILD_OPTIONS),,--build-profiles=nocheck)
 endef
@@ -114,7 +111,7 @@ deb: ## build the Debian package for this system, in $(BUILD)/deb
 
 deb-lint: deb
 	$(Q)scripts/install-deps lintian
-	$(Q)lintian --fail-on error $(BUILD)/deb/lethe_$(subst -,~,$(VERSION))+$(DEB_SYSTEM)_*.changes
+	$(Q)lintian --fail-on error $(BUILD)/deb/lethe_$(subst -,~,$(VERSION))_*.changes
 
 # The package of the next version, for tests. It uses the objects of `make deb` again.
 deb-next: deb

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The packages of the clients, and all files of a release. CONTRIBUTING.md has the steps of a release.
+TAR_GZ := tar --sort=name --owner=0 --group=0 --numeric-owner -czf
 
 # ---- the clients: built in a copy, because their tools write beside the source ----
 CLIENT_PACKAGES = $(abspath $(BUILD))/clients
@@ -18,19 +19,21 @@ client-packages: ## build the packages of the clients for Python, TypeScript and
 	$(Q)cp $(CLIENTS_TREE)/python/dist/lethe?client-$(VERSION).tar.gz $(CLIENT_PACKAGES)/lethe_client-$(VERSION).tar.gz
 	$(Q)cd $(CLIENTS_TREE)/typescript && npm pack --offline --loglevel=warn && cp lethe-client-$(VERSION).tgz $(CLIENT_PACKAGES)
 	$(Q)cp LICENSE api/clients/prosody/README.md $(CLIENTS_TREE)/prosody/$(PROSODY_MODULE)
-	$(Q)tar -czf $(CLIENT_PACKAGES)/$(PROSODY_MODULE)-$(VERSION).tar.gz --sort=name --owner=0 --group=0 --numeric-owner \
-	    -C $(CLIENTS_TREE)/prosody $(PROSODY_MODULE)
+	$(Q)$(TAR_GZ) $(CLIENT_PACKAGES)/$(PROSODY_MODULE)-$(VERSION).tar.gz -C $(CLIENTS_TREE)/prosody $(PROSODY_MODULE)
 
 # ---- a release: everything is built from the archive, so it contains nothing that is not committed ----
 RELEASE = $(BUILD)/release
 RELEASE_TREE = $(BUILD)/release-tree
-RELEASE_IMAGE = $(RELEASE)/lethe-$(VERSION)-image-$(shell dpkg --print-architecture).tar
+ARCHITECTURE = $(shell dpkg --print-architecture)
+RELEASE_IMAGE = $(RELEASE)/lethe-$(VERSION)-image-$(ARCHITECTURE).tar
+RELEASE_PROGRAMS = lethe-$(VERSION)-linux-$(ARCHITECTURE)
 IN_RELEASE_TREE = --no-print-directory -C $(RELEASE_TREE) BUILD=build
 refuse_release = { echo "release: $(1)" >&2; exit 1; }
 
-# Each package is built by the first stage of the Dockerfile. The image is the second stage, so it compiles nothing.
+# The first stage of the Dockerfile builds the package, on Debian 12. The archive of the programs and the image have the
+# programs of that package, so its debug symbols fit all three.
 .PHONY: release
-release: ## build and test the source archive, the packages, the image and the clients of the last commit, in $(BUILD)/release
+release: ## build and test the source archive, the package, the programs, the image and the clients of the last commit, in $(BUILD)/release
 	$(Q)git diff --quiet HEAD || $(call refuse_release,commit your changes first)
 	$(Q)grep -qx '## $(VERSION) ([0-9-]\{10\})' CHANGELOG.md || $(call refuse_release,CHANGELOG.md has no $(VERSION) with a date)
 	$(Q)grep -q '^lethe ($(VERSION)) stable;' conf/debian/changelog || $(call refuse_release,conf/debian/changelog has no $(VERSION))
@@ -40,12 +43,15 @@ release: ## build and test the source archive, the packages, the image and the c
 	$(Q)tar -xzf $(RELEASE)/lethe-$(VERSION).tar.gz -C $(RELEASE_TREE) --strip-components=1
 	$(Q)$(MAKE) $(IN_RELEASE_TREE) client-packages
 	$(Q)cp $(RELEASE_TREE)/build/clients/* $(RELEASE)
-	$(Q)set -e; for suite in bookworm trixie; do \
-	    scripts/base-image lethe-base:$$suite; \
-	    docker build --target build --build-arg BASE=lethe-base:$$suite -t lethe-build:$$suite $(RELEASE_TREE); \
-	    docker run --rm lethe-build:$$suite sh -c 'cd build/deb && tar -c lethe_*.deb lethe-dbgsym_*.deb' | tar -x -C $(RELEASE); \
-	done
-	$(Q)$(MAKE) $(IN_RELEASE_TREE) BASE=lethe-base:trixie TAG=lethe:$(VERSION) REVISION=$(REVISION) docker
+	$(Q)scripts/base-image lethe-base:bookworm
+	$(Q)docker build --target build --build-arg BASE=lethe-base:bookworm -t lethe-build $(RELEASE_TREE)
+	$(Q)docker run --rm lethe-build sh -c 'cd build/deb && tar -c lethe_*.deb lethe-dbgsym_*.deb' | tar -x -C $(RELEASE)
+	$(Q)dpkg-deb --extract $(RELEASE)/lethe_*.deb $(RELEASE_TREE)/build/package
+	$(Q)install -D -p -t $(RELEASE_TREE)/build/$(RELEASE_PROGRAMS) $(RELEASE_TREE)/build/package/usr/bin/*
+	$(Q)cp LICENSE conf/debian/copyright $(RELEASE_TREE)/build/$(RELEASE_PROGRAMS)
+	$(Q)$(TAR_GZ) $(RELEASE)/$(RELEASE_PROGRAMS).tar.gz -C $(RELEASE_TREE)/build $(RELEASE_PROGRAMS)
+	$(Q)$(MAKE) $(IN_RELEASE_TREE) BASE=lethe-base:trixie BUILD_BASE=lethe-base:bookworm TAG=lethe:$(VERSION) \
+	    REVISION=$(REVISION) docker
 	$(Q)docker save --output $(RELEASE_IMAGE) lethe:$(VERSION) && gzip -n $(RELEASE_IMAGE)
 	$(Q)cd $(RELEASE) && chmod 644 * && files=$$(ls) && sha256sum $$files >SHA256SUMS && cat SHA256SUMS
 	$(Q)$(RUN_SUITE).system.package.release

@@ -11,15 +11,14 @@ from tests.lib import BUILD, ROOT, Runner, check, equal, run
 from tests.system.docker.engine import docker
 
 RELEASE = pathlib.Path(BUILD, "release")
+MOUNT = ("-v", f"{RELEASE}:/release:ro")
 VERSION = pathlib.Path(ROOT, "VERSION").read_text(encoding="utf-8").strip()
 ARCHITECTURE = run(["dpkg", "--print-architecture"])[1].strip()
 SOURCE = f"lethe-{VERSION}.tar.gz"
 IMAGE = f"lethe-{VERSION}-image-{ARCHITECTURE}.tar.gz"
-PACKAGES = {
-    "bookworm": f"lethe_{VERSION}+deb12_{ARCHITECTURE}.deb",
-    "trixie": f"lethe_{VERSION}+deb13_{ARCHITECTURE}.deb",
-}
-SYMBOLS = {suite: name.replace("lethe_", "lethe-dbgsym_") for suite, name in PACKAGES.items()}
+PACKAGE = f"lethe_{VERSION}_{ARCHITECTURE}.deb"
+SYMBOLS = f"lethe-dbgsym_{VERSION}_{ARCHITECTURE}.deb"
+PROGRAMS = f"lethe-{VERSION}-linux-{ARCHITECTURE}.tar.gz"
 WHEEL = f"lethe_client-{VERSION}-py3-none-any.whl"
 CLIENTS = [
     WHEEL,
@@ -43,7 +42,7 @@ def licences_in(path):
 
 
 def files_have_checksums():
-    files = sorted([SOURCE, IMAGE, *PACKAGES.values(), *SYMBOLS.values(), *CLIENTS])
+    files = sorted([SOURCE, IMAGE, PACKAGE, SYMBOLS, PROGRAMS, *CLIENTS])
     equal(sorted(os.listdir(RELEASE)), ["SHA256SUMS", *files])
     checked = run(["sha256sum", "-c", "SHA256SUMS"], cwd=RELEASE, LC_ALL="C")[1]
     equal(sorted(checked.splitlines()), [f"{name}: OK" for name in files])
@@ -51,13 +50,8 @@ def files_have_checksums():
 
 def archives_have_the_licence():
     licence = pathlib.Path(ROOT, "LICENSE").read_bytes()
-    for name in (SOURCE, *CLIENTS):
+    for name in (SOURCE, PROGRAMS, *CLIENTS):
         check(licences_in(RELEASE / name) == {licence}, f"{name} has no licence, or another one")
-
-
-def the_next_debian_upgrades_the_package():
-    old, new = (run(["dpkg-deb", "--field", RELEASE / name, "Version"])[1].strip() for name in PACKAGES.values())
-    run(["dpkg", "--compare-versions", old, "lt", new])
 
 
 def the_image_loads():
@@ -65,13 +59,42 @@ def the_image_loads():
     equal(docker("run", "--rm", f"lethe:{VERSION}", "--version"), f"lethed {VERSION}")
 
 
-def works_on(suite):
-    """On a new system, follows the first step of the guide, starts a node, and follows the README of the Python
-    client. The reader has sudo, and answers the questions of apt with yes."""
+def the_programs_have_the_notices_of_rocksdb():
+    """The image has the package, of whose documents it keeps only this file."""
+    in_image = docker("run", "--rm", "--entrypoint", "cat", f"lethe:{VERSION}", "/usr/share/doc/lethe/copyright")
+    in_archive = run(["tar", "-xOf", RELEASE / PROGRAMS, "--wildcards", "*/copyright"])[1]
+    for text in (in_image, in_archive):
+        for notice in ("Facebook, Inc.", "The LevelDB Authors", "Yann Collet", "Redistributions in binary form"):
+            check(notice in text, f"no '{notice}' in: {text}")
+
+
+def on_a_new_system(suite, script):
+    """Returns the output of a script. Its reader answers the questions of apt with yes."""
+    script = f"""echo 'APT::Get::Assume-Yes "true";' >/etc/apt/apt.conf.d/yes && apt-get -q update\n{script}"""
+    return docker("run", "--rm", *MOUNT, f"lethe-base:{suite}", "timeout", "840", "sh", "-ec", script, seconds=900)
+
+
+def the_programs_work_on(suite):
+    """Follows their page, and only then installs what the demo needs."""
+    page = pathlib.Path(ROOT, "docs/reference/sizing.md").read_text(encoding="utf-8")
+    commands = re.search(r"^    apt-get install .*\n(    .*\n)+", page, re.M)[0]
     script = f"""
-echo 'APT::Get::Assume-Yes "true";' >/etc/apt/apt.conf.d/yes
-apt-get -q update && apt-get -q install sudo
-mkdir /srv/project && cd /srv/project && cp /release/{PACKAGES[suite]} /release/{WHEEL} .
+cd /srv && cp /release/{PROGRAMS} .
+{commands}
+lethed --version && lethectl --version
+apt-get -q install --no-install-recommends python3 curl && tar -xzf /release/{SOURCE}
+BIN=/usr/local/bin lethe-{VERSION}/scripts/demo
+"""
+    text = on_a_new_system(suite, script)
+    check("The demo passed." in text and "librocksdb" not in text, text[-3000:])
+
+
+def the_package_works_on(suite):
+    """On a new system, follows the first step of the guide, starts a node, and follows the README of the Python
+    client. The reader has sudo."""
+    script = f"""
+apt-get -q install sudo
+mkdir /srv/project && cd /srv/project && cp /release/{PACKAGE} /release/{WHEEL} .
 {first_block("docs/guides/install.md", "sh")}
 sudo -u lethe lethed --config /etc/lethe/lethe.yaml &
 lethectl health --wait=60s
@@ -80,29 +103,24 @@ lethectl health --wait=60s
 {first_block("api/clients/python/README.md", "python")}
 END
 """
-    mount = f"{RELEASE}:/release:ro"
-    text = docker("run", "--rm", "-v", mount, f"lethe-base:{suite}", "timeout", "840", "sh", "-ec", script, seconds=900)
-    check("1 ann hello" in text.splitlines(), text[-3000:])
+    text = on_a_new_system(suite, script)
+    check("1 ann hello" in text.splitlines() and "librocksdb" not in text, text[-3000:])
 
 
-def a_crash_resolves(image, suite):
-    """Crashes the lethed of an image, or else of the package. Resolves its stack on a new system, as the guide says."""
-    mount = ("-v", f"{RELEASE}:/release:ro")
-    install = f"""apt-get -q update
-apt-get -qy install binutils /release/{PACKAGES[suite]} /release/{SYMBOLS[suite]}
-"""
+def a_crash_of_the_image_resolves():
+    """Resolves its stack with the package and its symbols on a new system, as the guide says."""
     crash = """lethed --data-dir /tmp/data 2>/tmp/log &
 lethectl health --wait=60s
 kill -SEGV $! && ! wait $! && cat /tmp/log
 """
-    base = f"lethe-base:{suite}"
-    script = crash if image else install + crash
-    log = docker("run", "--rm", *mount, "--entrypoint", "sh", image or base, "-ec", script, seconds=900)
+    log = docker("run", "--rm", "--entrypoint", "sh", f"lethe:{VERSION}", "-ec", crash, seconds=900)
     frames = re.findall(r"file=lethed offset=(\w+) build_id=(\w+)", log)
     check(frames, log[-3000:])
 
-    resolve = "readelf -n /usr/bin/lethed && addr2line -fip -e /usr/bin/lethed " + " ".join(at for at, _ in frames)
-    text = docker("run", "--rm", *mount, base, "sh", "-ec", install + resolve, seconds=900)
+    script = f"""apt-get -q install binutils /release/{PACKAGE} /release/{SYMBOLS}
+readelf -n /usr/bin/lethed && addr2line -fip -e /usr/bin/lethed {" ".join(at for at, _ in frames)}
+"""
+    text = on_a_new_system("trixie", script)
     check(f"Build ID: {frames[0][1]}" in text and re.search(r"\bmain at \S*cmd/lethed/main\.c:\d+", text), text[-3000:])
 
 
@@ -111,14 +129,14 @@ def main():
     for test in (
         files_have_checksums,
         archives_have_the_licence,
-        the_next_debian_upgrades_the_package,
         the_image_loads,
+        the_programs_have_the_notices_of_rocksdb,
+        a_crash_of_the_image_resolves,
     ):
         runner.run(test.__name__, test)
-    for suite, package in PACKAGES.items():
-        runner.run(f"{package} and the Python client work on a new system", works_on, suite)
-        runner.run(f"a crash of {package} resolves", a_crash_resolves, None, suite)
-    runner.run("a crash of the image resolves", a_crash_resolves, f"lethe:{VERSION}", "trixie")
+    for suite in ("bookworm", "trixie"):
+        runner.run(f"the package and the Python client work on a new {suite}", the_package_works_on, suite)
+        runner.run(f"the programs play the demo on a new {suite}", the_programs_work_on, suite)
     return runner.finish()
 
 

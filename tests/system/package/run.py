@@ -54,7 +54,7 @@ def find_package(version):
     found = [
         name
         for name in os.listdir(os.path.join(BUILD, "deb"))
-        if re.fullmatch(rf"lethe_{re.escape(version)}\+deb\d+_[a-z0-9]+\.deb", name)
+        if re.fullmatch(rf"lethe_{re.escape(version)}_[a-z0-9]+\.deb", name)
     ]
     check(len(found) == 1, f"{len(found)} packages of version {version} in {BUILD}/deb: run make deb-next first")
     return found[0]
@@ -180,8 +180,7 @@ def installs(one):
     one.start()
     text = one.install(one.version)
     check("systemctl enable --now lethed" in text, f"the next step is not explained: {text}")
-    system = one.sh(". /etc/os-release && echo deb$VERSION_ID")
-    equal(one.sh("dpkg-query -W -f '${db:Status-Status} ${Version}' lethe"), f"installed {one.version}+{system}")
+    equal(one.sh("dpkg-query -W -f '${db:Status-Status} ${Version}' lethe"), f"installed {one.version}")
     check(one.sh("systemctl is-enabled lethed", may_fail=True) == "disabled", "the service was enabled")
     check(one.show("ActiveState") == "inactive", "the service was started")
     check(one.owner("/var/lib/lethe") == "lethe:lethe:750", f"data directory: {one.owner('/var/lib/lethe')}")
