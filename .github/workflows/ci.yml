@@ -1,5 +1,5 @@
-# Each job creates a new Debian system on the runner, and tests there as an ordinary user (scripts/mk/platform.mk).
-# The longer tests are in nightly.yml.
+# Each job but `ubuntu` creates a new Debian system on the runner, and tests there as an ordinary user
+# (scripts/mk/platform.mk). The longer tests are in nightly.yml.
 name: CI
 on: [push, pull_request]
 permissions:
@@ -15,6 +15,14 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: make platform-check SUITE=${{ matrix.suite }} GOALS="demo test test-all deb-lint"
+  # The two commands of the README, on the runner itself.
+  ubuntu:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: make demo
+      - run: make test
   libraries:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

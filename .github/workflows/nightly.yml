@@ -8,6 +8,14 @@ on:
 permissions:
   contents: read
 jobs:
+  # The newest RocksDB that the build accepts. This fails when Debian testing gets a newer one: see "Another RocksDB" in
+  # CONTRIBUTING.md.
+  testing:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - run: make platform-check SUITE=testing GOALS="demo rocksdb-check"
   nightly:
     name: ${{ matrix.command }}
     strategy:
@@ -24,7 +32,7 @@ jobs:
           - { command: make deb-check LETHE_NO_SKIP=1, groups: test test-all }
           # The image, Compose and Kubernetes.
           - { command: make docker-check LETHE_NO_SKIP=1, groups: test test-all docker go }
-          # The packages for both versions of Debian, the image and the packages of the clients.
+          # All files of a release.
           - { command: make release, groups: test }
           - { command: make bench-check, groups: bench }
           - { command: make coverage }
