@@ -61,6 +61,11 @@ pid_of() {
     esac
 }
 
+# has_threads PID: fails if the process has ended, also if it stays a zombie, as in a container without an init.
+has_threads() {
+    grep -qs '^State:.[^ZX]' "/proc/$1"/task/*/status
+}
+
 members() {
     n=1
     text=
@@ -134,7 +139,7 @@ stop() {
     kill -CONT "$pid" 2>/dev/null || :
     kill -TERM "$pid"
     tries=0
-    while kill -0 "$pid" 2>/dev/null; do
+    while has_threads "$pid"; do
         tries=$((tries + 1))
         [ "$tries" -lt 150 ] || kill -KILL "$pid" 2>/dev/null || :
         sleep 0.1
@@ -192,7 +197,7 @@ status)
 kill)
     is_node "${1:-}"
     signal KILL "$1"
-    while kill -0 "$pid" 2>/dev/null; do
+    while has_threads "$pid"; do
         sleep 0.02 # until its ports and its data directory are free
     done
     rm -f "$dir/$1.pid"
