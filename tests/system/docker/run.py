@@ -22,7 +22,6 @@ import time
 import urllib.parse
 
 from tests.lib import ROOT, Skip, ask, check, equal, free_port, retry
-from tests.system.guides.readme import DOCKER_COMMAND
 from tests.system.guides.run import faults_by_section, read_page, run_script
 
 from . import pods
@@ -355,11 +354,11 @@ def runs_read_only(one):
 
 
 def starts_with_one_command(one):
-    """the command of the main README builds the missing image once, pulls nothing, and starts three nodes"""
+    """one command builds the missing image once, pulls nothing, and starts three nodes"""
     image = f"{one.project}-missing"
     docker("rmi", image, may_fail=True)
     try:
-        text = one.sh(f'cd "{ROOT}" && {DOCKER_COMMAND}', LETHE_IMAGE=image)
+        text = one.sh(f'cd "{ROOT}" && docker compose -f conf/compose/docker-compose.yaml up -d', LETHE_IMAGE=image)
         check(text.count("Successfully tagged") == 1 and "Pulling" not in text, text)
         one.wait_ready(NODES)
     finally:

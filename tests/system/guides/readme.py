@@ -16,7 +16,6 @@ from tests.lib import ROOT, Runner, Skip, ask, background, check, equal, free_po
 from .run import faults_by_section, read_page, run_script
 
 PAGE = pathlib.Path(ROOT, "README.md").read_text(encoding="utf-8")
-DOCKER_COMMAND = "docker compose -f conf/compose/docker-compose.yaml up -d"
 DOCKER_DEMO = "docker build --target demo -t lethe-demo . && docker run --rm lethe-demo"
 RUN_HERE = {"make run", "make assistant", "make chat"}
 # {command: (the file that runs it, a pattern for the place)}
@@ -24,7 +23,6 @@ RUN_ELSEWHERE = {
     "make demo": ("scripts/mk/platform.mk", r"GOALS \?= demo "),
     DOCKER_DEMO: ("tests/system/docker/demo.py", r"DOCKER_DEMO\.replace"),
     "make test": (".ci/run", r'"make test" '),
-    DOCKER_COMMAND: ("tests/system/docker/run.py", r"\{DOCKER_COMMAND\}"),
 }
 NOT_COMMANDS = {"#>", "VACUUM FULL", "sync_interval: always"}
 START_SECONDS = 180  # the command may install a package first
