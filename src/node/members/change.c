@@ -405,6 +405,14 @@ static enum err cancel_operation(const struct node *node, uint64_t revision, str
     err = operation_cancel(next, revision, node_time_ms(node), why);
     if (err != OK)
         return err;
+
+    /* An upgrade is finalized without the members that are leaving. */
+    const struct members_row *oldest = find_oldest_build(next);
+    if (oldest != NULL && oldest->feature_level < next->feature_level) {
+        return why_set(why, ERR_CONFLICT,
+                       "node %u cannot stay: feature level %u is in force, and it supports only level %u: upgrade it",
+                       (unsigned)oldest->id, next->feature_level, oldest->feature_level);
+    }
     return check_old_member_can_return(node, next, why);
 }
 
