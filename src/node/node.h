@@ -432,7 +432,7 @@ struct node_verdict {
     enum node_cause cause;
     uint32_t own_ms, others_ms; /* the delay that is the cause, and the one with which it was compared */
     node_id peer, third;        /* for a link: its other end, and a node that reaches both ends well */
-    uint32_t cut_links;         /* how many links are cut now, whatever the cause is */
+    uint32_t cut_links;         /* how many links are cut, whatever the cause is */
 };
 
 /* Returns whether clients should ask other nodes: this one is slow, and the others can do without it. Takes no lock. */
