@@ -156,7 +156,7 @@ def install_a_node_of_the_readme(site):
     check("VALID: 1 message" in text, text)
 
     site.type_in("db1", "root", commands_of(PAGE)[-1])
-    changes = DEFAULT_NAME | {"id: orders": "id: lethe", "lethectl send 2/room-1 hello\n": ""}
+    changes = DEFAULT_NAME | {"name: orders": "name: lethe", "lethectl send 2/room-1 hello\n": ""}
     site.follow("install.md", replaced=ALONE | changes)
     check_messages(site)
 
