@@ -241,7 +241,7 @@ def parse_options():
     parser.add_argument("cases", nargs="*", metavar="CASE")
     parser.add_argument("--nodes", default="3,5", type=lambda text: [int(word) for word in text.split(",")])
     parser.add_argument("--only", default="lethe,etcd", type=lambda text: text.split(","))
-    parser.add_argument("--against", type=os.path.abspath, help="the lethed of another build, to compare with")
+    parser.add_argument("--against", type=os.path.abspath, help="the lethed of another build, beside its lethectl")
     parser.add_argument("--jobs", type=int, default=2 * os.cpu_count(), help="cases at once (default: 2 for each core)")
     parser.add_argument("--seconds", type=int, default=SECONDS, help=f"length of a fault (default: {SECONDS})")
     parser.add_argument("--logs", help="keep the logs of the nodes and of the proxy in this folder")

@@ -95,6 +95,7 @@ class System(contextlib.ExitStack):
 
 class Lethe(System):
     def start(self, program):
+        self.lethectl = os.path.join(os.path.dirname(program), "lethectl")
         self.cluster = cluster = Nodes("--log-level=info", program=program, count=len(self.ids))
         self.push(cluster)
         http_ports, peer_ports = {node.id: node.port for node in cluster.nodes}, cluster.founder_ports
@@ -132,7 +133,7 @@ class Lethe(System):
         return [slot["leader"] or 0 for slot in reply.json["slots"]]
 
     def ctl(self, *words):
-        lib.run([lib.LETHECTL, *words], 300, cwd=self.folder, LETHE_SERVER=self.cluster.servers())
+        lib.run([self.lethectl, *words], 300, cwd=self.folder, LETHE_SERVER=self.cluster.servers())
 
 
 class Etcd(System):
