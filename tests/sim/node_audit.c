@@ -219,7 +219,9 @@ enum step verb_audit(struct world *world, const struct words *words)
         world_report_gone(world, machine->id);
     } else if (what > 1 && !world->options.is_on_rocks) {
         lose_row(&audit, machine, &rng);
+        world->sim->audit_victim = audit.victim == NULL ? 0 : audit.victim->id;
         step = wait_all_equal(world, CONVERGE_TICKS);
+        world->sim->audit_victim = 0;
     }
     return step == STEP_OK ? check_until(&audit) : step;
 }

@@ -47,7 +47,9 @@ static bool slot_is_converged(struct world *world, slot_id slot)
             store_get_applied(machine->store, NULL, slot, &y) != OK || x.index != y.index ||
             x.index != status.last.index)
             return false;
-        if (!hash128_is_equal(x.digest, y.digest))
+        /* Retention may delete the lost row, and the victim's digest then differs. The audit must find that. */
+        bool may_differ = world->sim->audit_victim == id || world->sim->audit_victim == leader;
+        if (!hash128_is_equal(x.digest, y.digest) && !may_differ)
             world_fail(world, "I12: node %llu differs from its leader", LLU(id));
         equal++;
     }

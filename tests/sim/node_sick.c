@@ -163,9 +163,12 @@ static void check_requests(struct world *world, uint32_t first)
 /* Whether the fault can delay a request. The disk of a node without a replica is idle, so its speed does not matter. */
 static bool is_felt(struct world *world, const struct sickness *sickness)
 {
-    for (slot_id slot = 0; slot < world->slots; slot++)
-        if (raft_is_voter(node_group_raft(world_node(world, sickness->node), slot), sickness->node))
+    /* A node that has given a slot away may still have the old configuration, so ask the leader. */
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        node_id leader = world_leader(world, slot);
+        if (leader == 0 || raft_is_voter(node_group_raft(world_node(world, leader), slot), sickness->node))
             return true;
+    }
     return sickness->pings_ms != 0 || sickness->freeze_ms != 0;
 }
 

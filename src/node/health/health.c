@@ -31,11 +31,11 @@ enum {
     PROBATION_FIRST_MS = 10000, /* a verdict outlasts its cause by this time, */
     PROBATION_GROWTH = 4,       /* which grows by this factor with each relapse, */
     PROBATION_MAX_MS = 300000,  /* up to this limit */
-    FORGIVEN_MS = 600000,       /* a verdict that gets worse this long after it got better is no relapse */
+    FORGIVEN_MS = 600000,       /* a node that has been well for this long has no relapse, but a first verdict */
 };
 
-/* Who should rather lead: a node gives way to a voter with a lower number. FITNESS_CUT is added for each cut
- * link, so the voter that reaches most nodes leads, and the verdict decides among equals. The numbers are sent to
+/* Who should rather lead: a node gives way to a voter with a lower number. FITNESS_CUT is added for each link that is
+ * cut now, so the voter that reaches most nodes leads, and the verdict decides among equals. The numbers are sent to
  * peers. */
 enum fitness { FITNESS_WELL, FITNESS_FAR, FITNESS_BAD_LINK, FITNESS_SLOW, FITNESS_CUT, FITNESS_UNWILLING = UINT8_MAX };
 enum { CUTS_MAX = NODE_MEMBERS_MAX / 2 }; /* a node with more reaches no majority */
@@ -73,9 +73,8 @@ struct health {
     uint64_t pardons; /* how often an operator has cleared the alarm */
 
     struct node_verdict verdict;
-    uint64_t probation_ms; /* its length */
-    uint64_t trusted_ms;   /* its end, unless the evidence for the verdict recurs */
-    uint64_t improved_ms;  /* when the verdict last got better; 0: never */
+    uint64_t probation_ms; /* 0: the node has always been well */
+    uint64_t trusted_ms;   /* when the last probation ends or ended */
 };
 
 void health_new(struct node *node)
@@ -381,38 +380,27 @@ static struct node_verdict judge(const struct node *node)
     return verdict_of(&seen);
 }
 
-static bool is_worse_in_any_way(const struct node_verdict *verdict, const struct node_verdict *other)
-{
-    return fitness_of(verdict->cause) > fitness_of(other->cause) || verdict->cut_links > other->cut_links;
-}
-
-/* Sets the verdict in force from the one that was just reached. It gets worse at once, and better only after the
- * probation, because a node may look better only since it has less to do. Each relapse makes the probation longer, so
- * leaders do not keep moving back and forth. Returns whether the node is on probation. */
+/* Sets the verdict in force from the one that was just reached. A node may look well only because it has less to do
+ * now. So each relapse makes the next probation longer, and leaders do not move back and forth. Returns whether
+ * the node is on probation: the verdict in force is an earlier one. */
 static bool update_verdict(struct node *node, const struct node_verdict *reached)
 {
     struct health *health = node->health;
-    struct node_verdict *held = &health->verdict;
-    if (is_worse_in_any_way(reached, held)) {
-        bool is_relapse = health->improved_ms != 0 && node->now_ms - health->improved_ms < FORGIVEN_MS;
+    health->verdict.cut_links = reached->cut_links; /* a fact, which needs no probation */
+    bool is_milder = reached->cause == NODE_WELL || (is_slow(node) && fitness_of(reached->cause) != FITNESS_SLOW);
+    if (is_milder && node->now_ms < health->trusted_ms)
+        return true;
+    if (reached->cause == NODE_WELL) {
+        health->verdict = *reached;
+        return false;
+    }
+
+    if (health->verdict.cause == NODE_WELL) {
+        bool is_relapse = health->probation_ms != 0 && node->now_ms - health->trusted_ms < FORGIVEN_MS;
         health->probation_ms =
             is_relapse ? MIN(health->probation_ms * PROBATION_GROWTH, PROBATION_MAX_MS) : PROBATION_FIRST_MS;
-        health->trusted_ms = node->now_ms + health->probation_ms;
     }
-
-    bool has_improved = is_worse_in_any_way(held, reached);
-    bool is_on_probation = has_improved && node->now_ms < health->trusted_ms;
-    if (is_on_probation) {
-        uint32_t cut_links = MAX(held->cut_links, reached->cut_links);
-        if (fitness_of(reached->cause) > fitness_of(held->cause))
-            *held = *reached;
-        held->cut_links = cut_links;
-        return true;
-    }
-
-    if (has_improved)
-        health->improved_ms = node->now_ms;
-    *held = *reached;
+    health->verdict = *reached;
     health->trusted_ms = node->now_ms + health->probation_ms;
     return false;
 }
