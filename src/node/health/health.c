@@ -34,15 +34,15 @@ enum {
     FORGIVEN_MS = 600000,       /* a node that has been well for this long has no relapse, but a first verdict */
 };
 
-/* Who should rather lead: a node gives way to a voter with a lower number. FITNESS_CUT is added for each link that is
- * cut now, so the voter that reaches most nodes leads, and the verdict decides among equals. The numbers are sent to
+/* Who should rather lead: a node gives way to a voter with a lower number. FITNESS_CUT is added for each cut
+ * link, so the voter that reaches most nodes leads, and the verdict decides among equals. The numbers are sent to
  * peers. */
 enum fitness { FITNESS_WELL, FITNESS_FAR, FITNESS_BAD_LINK, FITNESS_SLOW, FITNESS_CUT, FITNESS_UNWILLING = UINT8_MAX };
 enum { CUTS_MAX = NODE_MEMBERS_MAX / 2 }; /* a node with more reaches no majority */
 static_assert(FITNESS_CUT * (CUTS_MAX + 1) < FITNESS_UNWILLING, "every fitness fits into a byte");
 
 struct samples {
-    uint16_t samples_ms[WINDOW]; /* a ring */
+    uint16_t values[WINDOW]; /* a ring */
     uint8_t count, next;
 };
 
@@ -68,6 +68,10 @@ struct link {
 struct health {
     struct disk_delays syncs, reads;
     struct link links[NODE_MEMBERS_MAX];
+    /* How many links are cut now, and were in each recent second. The highest number counts, so that a cut which keeps
+     * returning moves no leaders. It has no probation, because a healed cut must not outweigh a present fault. */
+    uint32_t cut_links;
+    struct samples cuts;
     uint32_t hung_ms;
     bool is_ready;
     uint64_t pardons; /* how often an operator has cleared the alarm */
@@ -94,9 +98,9 @@ static uint16_t clamp_delay(uint64_t ms)
     return (uint16_t)MIN(ms, (uint64_t)FRAME_DELAY_MAX_MS);
 }
 
-static void window_add(struct samples *window, uint16_t ms)
+static void window_add(struct samples *window, uint16_t value)
 {
-    window->samples_ms[window->next] = ms;
+    window->values[window->next] = value;
     window->next = (window->next + 1) % WINDOW;
     window->count = MIN(window->count + 1, WINDOW);
 }
@@ -105,7 +109,7 @@ static struct frame_delay window_bounds(const struct samples *window)
 {
     uint16_t longest_ms[AT_LEAST_RANK] = {0}; /* in descending order */
     for (size_t i = 0; i < WINDOW; i++) {
-        uint16_t ms = window->samples_ms[i];
+        uint16_t ms = window->values[i];
         for (size_t rank = 0; rank < AT_LEAST_RANK; rank++) {
             uint16_t shorter_ms = MIN(ms, longest_ms[rank]);
             longest_ms[rank] = MAX(ms, longest_ms[rank]);
@@ -114,6 +118,14 @@ static struct frame_delay window_bounds(const struct samples *window)
     }
     return (struct frame_delay){.at_least_ms = longest_ms[AT_LEAST_RANK - 1],
                                 .at_most_ms = longest_ms[AT_MOST_RANK - 1]};
+}
+
+static uint16_t window_most(const struct samples *window)
+{
+    uint16_t ret = 0;
+    for (size_t i = 0; i < WINDOW; i++)
+        ret = MAX(ret, window->values[i]);
+    return ret;
 }
 
 static void end_second(struct disk_delays *delays)
@@ -234,8 +246,8 @@ static enum fitness own_fitness(const struct node *node)
     if (cannot_lead(node) || time_is_lacking(node) || node->has_damaged_table)
         return FITNESS_UNWILLING;
 
-    const struct node_verdict *verdict = &node->health->verdict;
-    return fitness_of(verdict->cause) + FITNESS_CUT * MIN(verdict->cut_links, (uint32_t)CUTS_MAX);
+    const struct health *health = node->health;
+    return fitness_of(health->verdict.cause) + FITNESS_CUT * MIN(window_most(&health->cuts), (uint16_t)CUTS_MAX);
 }
 
 static enum fitness fitness_of_peer(const struct node *node, const struct peer *peer)
@@ -386,7 +398,6 @@ static struct node_verdict judge(const struct node *node)
 static bool update_verdict(struct node *node, const struct node_verdict *reached)
 {
     struct health *health = node->health;
-    health->verdict.cut_links = reached->cut_links; /* a fact, which needs no probation */
     bool is_milder = reached->cause == NODE_WELL || (is_slow(node) && fitness_of(reached->cause) != FITNESS_SLOW);
     if (is_milder && node->now_ms < health->trusted_ms)
         return true;
@@ -454,6 +465,7 @@ static bool renew_verdict(struct node *node)
     enum fitness before = fitness_of(node->health->verdict.cause);
     pardon_if_cleared(node);
     struct node_verdict reached = judge(node);
+    node->health->cut_links = reached.cut_links;
     bool is_on_probation = update_verdict(node, &reached);
 
     bool has_changed = fitness_of(node->health->verdict.cause) != before;
@@ -483,6 +495,10 @@ bool health_each_second(struct node *node)
     for (size_t i = 0; i < NODE_MEMBERS_MAX; i++)
         health->links[i].waited_s += health->links[i].asked_ms != 0 && health->links[i].asked_ms < now_ms;
 
+    bool had_cuts = window_most(&health->cuts) > 0;
+    bool has_changed = renew_verdict(node);
+    window_add(&health->cuts, (uint16_t)health->cut_links);
+
     /* A degraded node gives way or not according to its peers, whose fitness may have changed. */
-    return renew_verdict(node) || health->verdict.cause != NODE_WELL;
+    return has_changed || had_cuts || health->verdict.cause != NODE_WELL;
 }
