@@ -96,9 +96,9 @@ static enum err check_leaders(const struct node *node, struct why *why)
 {
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         /* The leaders of all slots report to the leader of slot 0, and announce_find_leader uses these reports. Other
-         * nodes get none, so they fall back on the leader that was last announced to them (reported_leader). */
+         * nodes get none. For slots that they do not hold, they fall back on the leader that was last announced. */
         node_id leader = announce_find_leader(node, slot);
-        if (leader == 0 && node->groups[0].role != RAFT_LEADER)
+        if (leader == 0 && node->groups[0].role != RAFT_LEADER && !atomic_load(&node->groups[slot].holds))
             leader = node->groups[slot].reported_leader;
         if (!node_peer_is_up(node, leader)) {
             return why_set(why, ERR_CONFLICT,

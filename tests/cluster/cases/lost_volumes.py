@@ -3,6 +3,7 @@
 restore` on the third one they join it, with the configuration that they had."""
 import shutil
 import subprocess
+import time
 
 from tests.lib import LETHECTL, NO_REPLY
 from tests.lib.context import PATIENCE, expect, wait_until
@@ -17,14 +18,17 @@ REASON = "has no majority without it"
 
 
 def run(context):
-    cluster = context.cluster(3)
+    cluster = context.cluster(3, settings={"cluster": {"balance": "false"}})
     *lost, kept = name_nodes(cluster, "a", "b", "c")
     cluster.start()
     path = "/v1/channels/2/room/messages"
     for number in "12":
         served(kept, "POST", path, {"payload": number, "client_msg_no": number, "from_uid": "u"})
     served(kept, "DELETE", f"{path}?start_seq=1&end_seq=1")
+    for slot in range(cluster.slot_count):  # so the last announced leaders are all up
+        cluster.lead(slot, kept)
     cluster.settle()
+    time.sleep(2)  # the leaders are announced once a second
     for node in lost:
         node.kill()
         shutil.rmtree(node.data_dir)
