@@ -21,7 +21,8 @@ def send(node, size, timeout=PATIENCE):
 
 
 def run(context):
-    cluster = context.cluster(1, slot_count=1, settings={"storage": STORAGE})
+    # With so much memory, no flush is due. A table that meets a full disk does end the node.
+    cluster = context.cluster(1, slot_count=1, settings={"storage": STORAGE | {"memory_bytes": "256MiB"}})
     node, disk = cluster.nodes[0], faults.SmallDisk(context, os.path.join(context.directory, "data"), 256)
     os.makedirs(os.path.join(disk.directory, "node"), 0o750)
     os.symlink(os.path.join(disk.directory, "node"), node.data_dir)
