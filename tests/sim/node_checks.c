@@ -7,6 +7,7 @@
 #include "base/map.h"
 #include "memdisk_internal.h"
 #include "msg/msg.h"
+#include "node/disk/space.h"
 #include "node/state/node_state.h"
 #include "node_sim.h"
 #include "node_witness.h"
@@ -213,7 +214,7 @@ static const char *compare_with_store(struct machine *machine, const struct grou
     enum replica_state state = group->state;
     bool is_marked = has_marker(machine, group->slot);
     bool is_quarantined = has_mark(machine, group->slot, STORE_SLOT_QUARANTINE);
-    bool is_written = node_is_idle(machine->node);
+    bool is_written = node_is_idle(machine->node) && !space_is_lost(machine->node); /* or the batch waits for space */
     if (is_marked && replica_is_complete(group))
         return "the store has the marker of an install";
     if (!is_marked && (state == REPLICA_INTERRUPTED || state == REPLICA_REMOVED))
