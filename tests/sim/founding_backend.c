@@ -1133,13 +1133,16 @@ static void follow_advice(struct founding *founding)
 }
 
 /* Nodes that have all lost their disks begin a new cluster. If a member of the old one then calls, they refuse writes
- * until an operator confirms that its data is gone. */
-static void confirm_loss(struct founding *founding)
+ * until an operator confirms that its data is gone. While another cluster exists, no operator does. */
+static void confirm_loss(struct founding *founding, struct outcome *outcome)
 {
     for (node_id id = 1; id <= founding->world->nodes; id++) {
         struct node *node = live(founding, id);
-        if (!was_single(founding, node_identity(node)) && has_alarm(node, NODE_ALARM_OTHER_CLUSTER) &&
-            node_clear_alarm(node, NODE_ALARM_OTHER_CLUSTER, NULL) != OK)
+        if (was_single(founding, node_identity(node)) || !has_alarm(node, NODE_ALARM_OTHER_CLUSTER))
+            continue;
+        if (outcome->clusters > 1)
+            outcome->has_quorum &= !cluster_identity_is_same(node_identity(node), &outcome->cluster);
+        else if (node_clear_alarm(node, NODE_ALARM_OTHER_CLUSTER, NULL) != OK)
             (void)fail(founding, "does not let an operator clear its alarm", id);
     }
 }
@@ -1165,8 +1168,8 @@ static enum step converge(void *self, uint64_t within)
         bool is_whole = world_run_until(world, END_MS, is_reached, &goal);
         if (outcome.has_quorum && outcome.all_can_join && !is_whole)
             world_fail(world, "I47: the nodes are not one cluster after %d s", END_MS / 1000);
-        if (founding->was_wiped && outcome.clusters == 1)
-            confirm_loss(founding);
+        if (founding->was_wiped)
+            confirm_loss(founding, &outcome);
         (void)world_run(world, 10000);
         check_identities(founding);
     }
