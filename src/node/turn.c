@@ -150,6 +150,7 @@ void node_turn(struct node *node)
     if (atomic_load_explicit(&node->draining, memory_order_relaxed) && !node->has_begun_drain) {
         node->has_begun_drain = true;
         route_drain(node);
+        time_exchange_soon(node); /* the health report in these frames makes the peers ask other nodes */
         checks_end(node);
     }
 

@@ -266,6 +266,13 @@ bool health_is_well(const struct node *node, node_id id)
     return peer != NULL && fitness_of_peer(node, peer) == FITNESS_WELL;
 }
 
+bool health_is_unwilling(const struct node *node, node_id id)
+{
+    const struct peer *peer = node_find_peer(node, id);
+    const struct frame_health *report = peer == NULL ? NULL : report_of(node, peer);
+    return report != NULL && report->fitness == FITNESS_UNWILLING;
+}
+
 enum raft_may_lead health_may_lead(const struct group *group)
 {
     const struct node *node = group->node;

@@ -31,6 +31,8 @@ bool health_each_second(struct node *node);
 enum raft_may_lead health_may_lead(const struct group *group);
 /* Returns whether the member, which may be this node, is well and willing to lead. */
 bool health_is_well(const struct node *node, node_id id);
+/* Returns whether the other member has reported that it gives up all its leaderships, as it does when it stops. */
+bool health_is_unwilling(const struct node *node, node_id id);
 /* Returns the verdict in force. It outlasts its cause, because trust returns slowly. */
 struct node_verdict health_verdict(const struct node *node);
 

@@ -463,10 +463,11 @@ static void real_free(struct real *real)
 
     node_free(real->node);
 
+    /* Close the links before the flush, which can take seconds. Until then, peers take this node to be up. */
+    net_stop(real->net);
     if (real->is_clean_stop && !atomic_load(&real->is_failed))
         real_save_store(real);
 
-    net_stop(real->net);
     net_loop_free(real->loop);
     msg_free(real->msg);
     store_close(real->store);

@@ -2,7 +2,9 @@
 /* Tracks the nodes of the cluster (the list includes this node): when each was last heard from, and what it reported
  * about itself. members/ fills the list from the member table. */
 #include <stdio.h>
+#include <string.h>
 
+#include "node/health/health.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"
 
@@ -132,20 +134,20 @@ node_id group_node_to_ask(const struct group *group)
     if (atomic_load(&group->holds))
         return other_leader;
 
-    /* A node without a replica relies on the leaders, which announce themselves to all nodes. */
-    if (is_other_and_up(node, group->reported_leader))
-        return group->reported_leader;
+    /* A node without a replica prefers the announced leader. If it is just giving up its replica, Raft may already know
+     * the next one. Any node of the replica set can pass a call on. */
+    node_id candidates[2 + ARRAY_LEN(group->replica_set.ids)] = {group->reported_leader, group->leader};
+    memcpy(&candidates[2], group->replica_set.ids, group->replica_set.count * sizeof(node_id));
 
-    /* The announced leader is unknown or down. But if this node is just giving up its replica, it may still be a Raft
-     * voter. Then Raft may already know the new leader. */
-    if (is_other_and_up(node, group->leader))
-        return group->leader;
-
-    /* No leader is known to be up. Ask a node that the member table assigns to the slot. */
-    for (uint8_t i = 0; i < group->replica_set.count; i++)
-        if (is_other_and_up(node, group->replica_set.ids[i]))
-            return group->replica_set.ids[i];
-
-    /* All of them seem to be down. Fall back to the leader that Raft knows, if any. */
-    return other_leader;
+    /* An announcement is up to two seconds old. A node that has begun to stop since then may end before it answers. */
+    node_id unwilling = 0;
+    for (size_t i = 0; i < ARRAY_LEN(candidates); i++) {
+        if (!is_other_and_up(node, candidates[i]))
+            continue;
+        if (!health_is_unwilling(node, candidates[i]))
+            return candidates[i];
+        if (unwilling == 0)
+            unwilling = candidates[i];
+    }
+    return unwilling != 0 ? unwilling : other_leader;
 }

@@ -60,8 +60,8 @@ void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_
 void peers_refused(struct node *node, struct peer *peer, const char *text); /* records why a handshake failed */
 
 /* Returns the node to ask about a slot that this node does not lead. Normally that is the slot's leader. If this node
- * has no replica of the slot and knows no leader that is up, it chooses a node that is up and should have a replica.
- * Returns 0 if no node is known. */
+ * has no replica of the slot and knows no leader that is up and willing to lead, it chooses a node that is up and
+ * should have a replica. Returns 0 if no node is known. */
 node_id group_node_to_ask(const struct group *group);
 
 #endif

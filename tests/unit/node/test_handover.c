@@ -235,6 +235,36 @@ START_TEST(calls_succeed_while_the_leader_drains)
 }
 END_TEST
 
+/* A command that is forwarded to a node which has just ended would have an unknown outcome. */
+START_TEST(a_node_without_a_replica_does_not_ask_a_leader_that_has_stopped)
+{
+    enum { NODES = 4, SLOTS = 4, SETTLE_MS = 5300 };
+    struct world_options options;
+    world_options_init(&options, NODES, /* seed */ 1);
+    options.node.slot_count = SLOTS;
+    options.node.replica_count = 3;
+    struct world *world = test_world_of(&options, NULL);
+    world_run(world, SETTLE_MS);
+
+    slot_id slot = channel_slot(test_channel("c"), SLOTS);
+    node_id asking = 1;
+    while (atomic_load(&world_node(world, asking)->groups[slot].holds))
+        asking++;
+
+    /* The asking node has neither a new announcement, nor has it seen the link break. */
+    node_id stopped = world_leader(world, slot);
+    world_stop(world, stopped);
+    world_run(world, 10);
+    ck_assert_uint_eq(world_node(world, asking)->groups[slot].reported_leader, stopped);
+    ck_assert(node_peer_is_up(world_node(world, asking), stopped));
+
+    struct test_call send;
+    ck_assert_int_eq(test_call_command(world, asking, &send, slot, test_append("c", "x", NULL), 5000), OK);
+    expect_ok(world, &send, 500);
+    world_free(world);
+}
+END_TEST
+
 /* Without a leader, a call ends after a second or at its own deadline and was certainly not
  * applied. Later calls are refused at once. */
 START_TEST(a_call_waits_a_bounded_time_for_a_leader)
@@ -842,11 +872,11 @@ Suite *suite_handover(void)
         an_abandoned_call_does_not_start_again, an_abandoned_call_does_not_follow_a_refusal,
         calls_succeed_during_a_transfer, a_command_succeeds_in_the_turn_in_which_the_leader_steps_down,
         a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,
-        a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,
-        a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
-        leaders_stay_when_balancing_is_off, leaders_stay_while_that_of_another_slot_is_unknown,
-        a_peer_that_answers_rarely_counts_as_up, a_handover_is_no_outage,
-        a_majority_that_is_lost_in_a_handover_is_reported_at_once, a_handover_that_does_not_end_is_an_outage,
-        a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
+        a_node_without_a_replica_does_not_ask_a_leader_that_has_stopped, a_call_waits_a_bounded_time_for_a_leader,
+        a_new_leader_shows_everything_that_was_acknowledged, a_call_at_an_old_leader_ends_soon_after_an_election,
+        leaders_are_spread_evenly, leaders_stay_when_balancing_is_off,
+        leaders_stay_while_that_of_another_slot_is_unknown, a_peer_that_answers_rarely_counts_as_up,
+        a_handover_is_no_outage, a_majority_that_is_lost_in_a_handover_is_reported_at_once,
+        a_handover_that_does_not_end_is_an_outage, a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
         a_command_succeeds_in_the_turn_in_which_the_leader_becomes_known);
 }
