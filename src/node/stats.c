@@ -618,7 +618,9 @@ static void list_peers(struct node *node, uint64_t now_ms, struct node_cluster *
         out->self = peer->member.id == ret->self;
         (void)snprintf(out->version, sizeof(out->version), "%s", out->self ? LETHE_VERSION : peer->version);
         (void)snprintf(out->zone, sizeof(out->zone), "%s", peer->zone);
-        (void)snprintf(out->refusal, sizeof(out->refusal), "%s", peer->refusal);
+        /* A refusal does not explain why a peer is down that has been heard since. */
+        (void)snprintf(out->refusal, sizeof(out->refusal), "%s",
+                       peer->refused_ms >= peer->contact_ms ? peer->refusal : "");
 
         out->leaving = peer->state == MEMBERS_LEAVING;
 

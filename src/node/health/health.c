@@ -266,13 +266,6 @@ bool health_is_well(const struct node *node, node_id id)
     return peer != NULL && fitness_of_peer(node, peer) == FITNESS_WELL;
 }
 
-bool health_is_unwilling(const struct node *node, node_id id)
-{
-    const struct peer *peer = node_find_peer(node, id);
-    const struct frame_health *report = peer == NULL ? NULL : report_of(node, peer);
-    return report != NULL && report->fitness == FITNESS_UNWILLING;
-}
-
 enum raft_may_lead health_may_lead(const struct group *group)
 {
     const struct node *node = group->node;
@@ -357,6 +350,7 @@ void health_receive(struct node *node, node_id from, const struct frame_clock *c
         *link = (struct link){.peer = from, .distance_ms = link->distance_ms};
     link->has_report = true;
     link->report = clock->health;
+    node_find_peer(node, from)->is_unwilling = clock->health.fitness == FITNESS_UNWILLING;
 
     uint64_t now_ms = boot_now(node);
     if (link->asked_ms != 0 && clock->answered_ms >= link->asked_ms && clock->answered_ms <= now_ms)

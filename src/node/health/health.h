@@ -19,7 +19,7 @@ bool health_note_hang(struct node *node, uint32_t hung_ms);
 void health_note_ready(struct node *node, bool is_ready);
 
 /* The CLOCK frames are the pings, and carry the reports. health_send fills in clock->health. Call it for each frame
- * that is about to be sent, and health_receive for each that has arrived. */
+ * that is about to be sent, and health_receive for each that has arrived from a member. */
 void health_send(struct node *node, node_id to, struct frame_clock *clock);
 void health_receive(struct node *node, node_id from, const struct frame_clock *clock);
 
@@ -31,8 +31,6 @@ bool health_each_second(struct node *node);
 enum raft_may_lead health_may_lead(const struct group *group);
 /* Returns whether the member, which may be this node, is well and willing to lead. */
 bool health_is_well(const struct node *node, node_id id);
-/* Returns whether the other member has reported that it gives up all its leaderships, as it does when it stops. */
-bool health_is_unwilling(const struct node *node, node_id id);
 /* Returns the verdict in force. It outlasts its cause, because trust returns slowly. */
 struct node_verdict health_verdict(const struct node *node);
 

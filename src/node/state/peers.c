@@ -2,9 +2,7 @@
 /* Tracks the nodes of the cluster (the list includes this node): when each was last heard from, and what it reported
  * about itself. members/ fills the list from the member table. */
 #include <stdio.h>
-#include <string.h>
 
-#include "node/health/health.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"
 
@@ -117,6 +115,7 @@ void peers_refused(struct node *node, struct peer *peer, const char *text)
 {
     mutex_lock(&node->view_lock);
     (void)snprintf(peer->refusal, sizeof(peer->refusal), "%s", text);
+    peer->refused_ms = node->now_ms;
     mutex_unlock(&node->view_lock);
 }
 
@@ -137,14 +136,15 @@ node_id group_node_to_ask(const struct group *group)
     /* A node without a replica prefers the announced leader. If it is just giving up its replica, Raft may already know
      * the next one. Any node of the replica set can pass a call on. */
     node_id candidates[2 + ARRAY_LEN(group->replica_set.ids)] = {group->reported_leader, group->leader};
-    memcpy(&candidates[2], group->replica_set.ids, group->replica_set.count * sizeof(node_id));
+    for (uint8_t i = 0; i < group->replica_set.count; i++)
+        candidates[2 + i] = group->replica_set.ids[i];
 
     /* An announcement is up to two seconds old. A node that has begun to stop since then may end before it answers. */
     node_id unwilling = 0;
     for (size_t i = 0; i < ARRAY_LEN(candidates); i++) {
         if (!is_other_and_up(node, candidates[i]))
             continue;
-        if (!health_is_unwilling(node, candidates[i]))
+        if (!node_find_peer(node, candidates[i])->is_unwilling)
             return candidates[i];
         if (unwilling == 0)
             unwilling = candidates[i];

@@ -15,6 +15,7 @@ struct peer {
     uint64_t contact_ms; /* time of the last packet or link event; 0: never */
     uint64_t up_ms;      /* since when the peer has been up without a break; 0: it is down */
     bool is_link_broken; /* its link broke, and nothing has arrived from it since */
+    bool is_unwilling;   /* by its last health report it gives up all its leaderships, as it does when it stops */
 
     /* From the peer's last report of its clock (time/cluster_time.c) */
     int64_t clock_offset_ms; /* the peer's wall clock minus this node's boot clock */
@@ -31,7 +32,8 @@ struct peer {
     uint64_t incarnation;
     uint32_t feature_level;
     char version[32], reported_zone[MEMBERS_ZONE_MAX_BYTES + 1]; /* reported_zone: the zone in its own configuration */
-    char refusal[256]; /* why a connection with the peer was refused; "": it was not */
+    char refusal[256];   /* why a connection with the peer was refused; "": it was not */
+    uint64_t refused_ms; /* when that was */
 };
 
 struct peer *node_find_peer(const struct node *node, node_id id); /* NULL: not a member */

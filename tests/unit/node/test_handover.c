@@ -863,6 +863,27 @@ START_TEST(leaders_stay_while_that_of_another_slot_is_unknown)
 }
 END_TEST
 
+START_TEST(an_old_refusal_does_not_explain_why_a_peer_is_down)
+{
+    struct world *world = world_of(1, 1, false);
+    (void)elected(world);
+    struct node *node = world_node(world, 1);
+    struct node_cluster cluster;
+
+    node_peer_refused(node, 2, /* is_by_peer */ false, ERR_WRONG_IDENTITY, "wrong id");
+    node_get_cluster(node, &cluster);
+    ck_assert_str_eq(cluster.peers[1].refusal, "wrong id");
+
+    world_run(world, 2000);
+    world_crash(world, 2, MEMDISK_KEEP_ALL);
+    world_report_gone(world, 2);
+    node_get_cluster(node, &cluster);
+    ck_assert(!cluster.peers[1].up);
+    ck_assert_str_eq(cluster.peers[1].refusal, "");
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_handover(void)
 {
     return UNIT_SUITE(
@@ -876,7 +897,8 @@ Suite *suite_handover(void)
         a_new_leader_shows_everything_that_was_acknowledged, a_call_at_an_old_leader_ends_soon_after_an_election,
         leaders_are_spread_evenly, leaders_stay_when_balancing_is_off,
         leaders_stay_while_that_of_another_slot_is_unknown, a_peer_that_answers_rarely_counts_as_up,
-        a_handover_is_no_outage, a_majority_that_is_lost_in_a_handover_is_reported_at_once,
-        a_handover_that_does_not_end_is_an_outage, a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
+        an_old_refusal_does_not_explain_why_a_peer_is_down, a_handover_is_no_outage,
+        a_majority_that_is_lost_in_a_handover_is_reported_at_once, a_handover_that_does_not_end_is_an_outage,
+        a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
         a_command_succeeds_in_the_turn_in_which_the_leader_becomes_known);
 }
