@@ -202,8 +202,8 @@ def test_servers_with_tls():
         run([os.path.join(ROOT, "scripts", "make-certs"), folder, "ops", "1"])
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(f"{folder}/node-1.crt", f"{folder}/node-1.key")
-        with Scripted(*[said_by(2)] * 2, tls=tls) as second, Scripted(tls=tls) as first:
-            first.answers = [nodes_at(first.name, second.name), *[said_by(1)] * 2]
+        with Scripted(*[said_by(2)] * 4, tls=tls) as second, Scripted(tls=tls) as first:
+            first.answers = [nodes_at(first.name, second.name), *[said_by(1)] * 4]
             code, _, err = ops(
                 "rolling-restart",
                 "--wait",
@@ -214,6 +214,14 @@ def test_servers_with_tls():
                 LETHE_CACERT=f"{folder}/ca.crt",
             )
             check(code == 0 and err.split() == [first.name, second.name], f"{code} {err}")
+
+
+def test_a_stranger_at_an_announced_address_gets_no_token():
+    with Scripted(*[(200, {})] * 2) as stranger, Scripted(nodes_at(stranger.name), *[said_by(1)] * 2) as node:
+        code, _, err = ops("rolling-restart", "--command", "true", server=node.name, token="secret")
+    check(code == 0, f"{code} {err}")
+    check({request[3] for request in stranger.requests} == {None}, stranger.requests)
+    check({request[3] for request in node.requests} == {"Bearer secret"}, node.requests)
 
 
 def test_only_the_node_itself_says_that_it_can_stop():
