@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: "Slots have no leader: their channels refuse writes"
           description: "Writes and linearizable reads fail with 503. A majority of the replicas of these slots is down or unreachable."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenoleader
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethenoleader
       - alert: LetheRequestsFail
         expr: >
           sum by (job, cluster, instance) (rate(lethe_http_requests_total{code="5xx",route!="readyz"}[1m]))
@@ -30,7 +30,7 @@ groups:
         annotations:
           summary: "More than 5 % of the requests to {{ $labels.instance }} fail"
           description: "lethe_http_errors_total has the error codes."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letherequestsfail
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#letherequestsfail
       - alert: LetheNodeDown
         expr: up{job="lethe"} == 0
         for: 1m
@@ -38,7 +38,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down"
           description: "Prometheus could not reach this node for a minute. Its slots remain available while a majority of their replicas is up."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodedown
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethenodedown
       - alert: LetheNodeDegraded
         expr: lethe_alarms{kind="degraded"} > 0
         for: 5m
@@ -56,14 +56,14 @@ groups:
             {{- else }}{{ .Labels.cause }} take {{ humanizeDuration .Value }}, {{ $others }} on the others{{ end }}
             {{- end }}
           description: "Other nodes have taken over its leaderships where they can. 'lethectl status' has the details."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodedegraded
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethenodedegraded
       - alert: LetheNodeRestarts
         expr: changes(process_start_time_seconds{job="lethe"}[15m]) >= 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} started {{ $value }} times in 15 minutes"
           description: "The process exits and is restarted. Its log shows why it exited."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenoderestarts
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethenoderestarts
       - alert: LetheQuorumAtRisk
         expr: >
           lethe_slots_at_risk > 0
@@ -74,7 +74,7 @@ groups:
         annotations:
           summary: "{{ $value }} slots led by {{ $labels.instance }} would lose their majority if one more node fails"
           description: "All nodes are up, but some do not reach each other."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethequorumatrisk
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethequorumatrisk
       - alert: LetheZoneAtRisk
         expr: max by (job, cluster) (lethe_alarms{kind="zone_at_risk"}) > 0
         for: 1h
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: "The loss of one zone would stop slots"
           description: "Their replicas have not moved to other zones yet. 'lethectl alarm list' says why."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethezoneatrisk
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethezoneatrisk
       - alert: LetheNodesMissing
         expr: max by (job, cluster) (lethe_alarms{kind="missing_nodes"}) > 0
         for: 5m
@@ -90,7 +90,7 @@ groups:
         annotations:
           summary: "Slots have fewer copies than configured"
           description: "Nodes of cluster.members have not joined the cluster. 'lethectl alarm list' names them."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodesmissing
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethenodesmissing
       - alert: LetheLeadersUnstable
         expr: >
           increase(lethe_leader_changes_total[15m]) > 4 * lethe_slots
@@ -102,7 +102,7 @@ groups:
         annotations:
           summary: "Leaders change frequently, as seen by {{ $labels.instance }}"
           description: "{{ $value | printf \"%.0f\" }} recent changes. Possible causes are slow disks, packet loss and an overloaded CPU."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheleadersunstable
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#letheleadersunstable
 
   - name: lethe_replicas
     rules:
@@ -115,14 +115,14 @@ groups:
         annotations:
           summary: "{{ $value }} replicas lag behind their leader {{ $labels.instance }}"
           description: "For ten minutes, replicas have lacked more than cluster.replica_lag_threshold entries. 'lethectl replica list --lagging' lists them."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicalagging
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethereplicalagging
       - alert: LetheCatchupFails
         expr: increase(lethe_catchup_failed_total[15m]) > 3
         labels: {severity: warning}
         annotations:
           summary: "Replicas fail to catch up from {{ $labels.instance }}"
           description: "{{ $value | printf \"%.0f\" }} failures in 15 minutes. The replica stays out of date and does not serve reads."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethecatchupfails
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethecatchupfails
       - alert: LetheFullSyncsRepeat
         expr: >
           increase(lethe_replica_full_sync_total[1h]) > 2 * lethe_slots
@@ -133,14 +133,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} receives full copies repeatedly"
           description: "{{ $value | printf \"%.0f\" }} recent full copies. A new node needs only one per slot."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefullsyncsrepeat
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethefullsyncsrepeat
       - alert: LetheReplicasUndecided
         expr: lethe_slots_undecided > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} slots refuse writes, because their replicas differ without a majority"
           description: "An operator must decide which replica is right."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicasundecided
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethereplicasundecided
       - alert: LetheReplicaDiverged
         expr: >
           lethe_alarms{kind="diverged"} > 0
@@ -149,7 +149,7 @@ groups:
         annotations:
           summary: "A replica on {{ $labels.instance }} differed from the others"
           description: "It does not serve, and is replaced by a copy of the others. This alert ends when the alarm is cleared."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicadiverged
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethereplicadiverged
       - alert: LetheReplicasUnchecked
         expr: >
           lethe_replicas_compared{result="unchecked"} > 0
@@ -159,7 +159,7 @@ groups:
         annotations:
           summary: "{{ $value }} replicas could not be compared with those on {{ $labels.instance }} for an hour"
           description: "They lag or do not answer. Differences would not be detected."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicasunchecked
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethereplicasunchecked
       - alert: LetheReplicaForgot
         expr: lethe_slots_amnesia > 0
         for: 10m
@@ -167,7 +167,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost acknowledged data of {{ $value }} slots"
           description: "It does not vote in these slots until it has received the data from the other nodes."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicaforgot
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethereplicaforgot
 
   - name: lethe_deletes
     rules:
@@ -180,7 +180,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.replica }} has not applied a delete for {{ $value | humanizeDuration }}"
           description: "The deleted messages are still stored on that node."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethedeletespending
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethedeletespending
       - alert: LetheTooManyDeleteRecords
         # Every expiry writes a record, so no number is too high by itself. The node knows whether records are overdue.
         expr: >
@@ -192,7 +192,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | printf \"%.0f\" }} delete records, and cannot remove the old ones"
           description: "Records are older than delete_log.retention_days. 'lethectl status' shows the slot, and what blocks their removal."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethetoomanydeleterecords
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethetoomanydeleterecords
 
   - name: lethe_storage
     rules:
@@ -203,7 +203,7 @@ groups:
         annotations:
           summary: "The disks are full: {{ $value }} slots refuse new messages with 507"
           description: "Reads and deletes continue. New messages are accepted again when there is enough free space."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethediskfull
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethediskfull
       - alert: LetheDiskNearlyFull
         expr: >
           (lethe_disk_free_bytes < 2 * lethe_disk_soft_free_bytes or lethe_disk_free_bytes < 0.1 * lethe_disk_total_bytes)
@@ -213,7 +213,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize1024 }}B are free on the disk of {{ $labels.instance }}"
           description: "New messages are refused when the disks of a majority have less than storage.soft_free_bytes."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethedisknearlyfull
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethedisknearlyfull
       - alert: LetheDiskFillsUp
         expr: >
           predict_linear(lethe_disk_free_bytes[6h], 24 * 3600) < lethe_disk_soft_free_bytes
@@ -224,7 +224,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
           description: "This is a projection from the last six hours."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethediskfillsup
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethediskfillsup
       - alert: LetheFsyncSlow
         expr: >
           histogram_quantile(0.99, sum by (instance, le) (rate(lethe_fsync_seconds_bucket[5m]))) > 0.25
@@ -234,7 +234,7 @@ groups:
         annotations:
           summary: "Disk writes on {{ $labels.instance }} are slow: the 99th percentile is {{ $value | humanizeDuration }}"
           description: "Client writes wait for the disks of a majority. The other nodes are not much faster, or this one would be degraded."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefsyncslow
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethefsyncslow
       - alert: LetheWritesStall
         expr: >
           lethe_rocksdb_writes_stopped > 0
@@ -244,7 +244,7 @@ groups:
         annotations:
           summary: "RocksDB slows down or stops writes on {{ $labels.instance }}"
           description: "Compaction is slower than the incoming writes."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethewritesstall
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethewritesstall
       - alert: LetheLogTooLarge
         # A busy log stays at its limit. It grows beyond that while a replica receives a copy.
         expr: lethe_raft_log_size_bytes > on (job, cluster, instance) group_left 2 * lethe_raft_log_limit_bytes
@@ -253,14 +253,14 @@ groups:
         annotations:
           summary: "The Raft log of slot {{ $labels.slot }} on {{ $labels.instance }} has {{ $value | humanize1024 }}B"
           description: "That is over twice cluster.raft_log_retention.max_bytes. A replica receives a copy of the slot, or compaction is blocked."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethelogtoolarge
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethelogtoolarge
       - alert: LetheDataDamaged
         expr: lethe_alarms{kind="corrupt"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found damaged data on its disk"
           description: "It is repaired from other replicas, if they have it. This alert ends when the alarm is cleared."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethedatadamaged
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethedatadamaged
       - alert: LetheBackupOld
         expr: time() - max by (job, cluster) (lethe_last_backup_timestamp_seconds) > 3600
         for: 1h
@@ -268,7 +268,7 @@ groups:
         annotations:
           summary: "{{ if gt $value 1e9 }}The cluster has never been backed up{{ else }}The last complete backup ended {{ $value | humanizeDuration }} ago{{ end }}"
           description: "A restore would lose all later messages, and undo all later deletes."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethebackupold
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethebackupold
       - alert: LetheFullBackupOld
         expr: time() - max by (job, cluster) (lethe_last_full_backup_timestamp_seconds) > 25 * 3600
         for: 1h
@@ -276,7 +276,7 @@ groups:
         annotations:
           summary: "{{ if gt $value 1e9 }}The cluster has never had a full backup{{ else }}The last full backup ended {{ $value | humanizeDuration }} ago{{ end }}"
           description: "Every restore depends on a full backup. Until there is a new one, differential backups grow, and old backups keep deleted messages."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefullbackupold
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethefullbackupold
       - alert: LetheSnapshotOld
         expr: time() - lethe_rocksdb_oldest_snapshot_timestamp_seconds > 7200
         for: 5m
@@ -284,7 +284,7 @@ groups:
         annotations:
           summary: "A snapshot on {{ $labels.instance }} has been open for more than two hours"
           description: "Deleted data stays on the disk until it is closed."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethesnapshotold
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethesnapshotold
       - alert: LetheWorkOverdue
         expr: max without (blocked_by) (lethe_background_overdue_seconds) > 0
         for: 1m
@@ -292,7 +292,7 @@ groups:
         annotations:
           summary: "Background work ({{ $labels.work }}) on {{ $labels.instance }} is {{ $value | humanizeDuration }} late"
           description: "lethectl status shows the slot, and what blocks the work."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheworkoverdue
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#letheworkoverdue
 
   - name: lethe_machine
     rules:
@@ -302,21 +302,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has the data of another cluster than the nodes that call it"
           description: "It refuses writes. It may have started without its volume."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheothercluster
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#letheothercluster
       - alert: LetheOldNodes
         expr: lethe_alarms{kind="cluster_replaced"} > 0
         labels: {severity: critical}
         annotations:
           summary: "A restore has made two clusters, and {{ $labels.instance }} has stopped for the other one"
           description: "Each may have writes and deletes that the other lacks, so erase nothing. 'lethectl alarm list' says how to keep either."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheoldnodes
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#letheoldnodes
       - alert: LetheNodeReplaced
         expr: lethe_alarms{kind="node_replaced"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has lost its data directory, and has replaced itself"
           description: "The old volume may still have messages that were deleted since."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodereplaced
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethenodereplaced
       - alert: LetheClockWrong
         expr: lethe_alarms{kind="clock_wrong"} > 0
         for: 5m
@@ -324,7 +324,7 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from those of the other nodes"
           description: "The node uses the time of the others."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#letheclockwrong
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#letheclockwrong
       - alert: LetheWaitsForClocks
         expr: lethe_alarms{kind=~"clock_unconfirmed|clock_jumped"} > 0
         for: 5m
@@ -332,7 +332,7 @@ groups:
         annotations:
           summary: "Nothing expires on {{ $labels.instance }}: {{ $labels.kind }}"
           description: "'lethectl alarm list' says why, and what to do."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethewaitsforclocks
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethewaitsforclocks
       - alert: LetheStaleCredentials
         expr: lethe_alarms{kind="stale_credentials"} > 0
         for: 2m
@@ -340,7 +340,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its changed tokens or certificates"
           description: "The old ones stay in use, also those that were revoked. The node would not start again."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethestalecredentials
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethestalecredentials
       - alert: LetheCertificateEnds
         expr: lethe_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h
@@ -348,7 +348,7 @@ groups:
         annotations:
           summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "After that, clients or the other nodes refuse connections."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethecertificateends
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethecertificateends
       - alert: LetheFewDescriptorsLeft
         expr: process_open_fds{job="lethe"} > 0.85 * process_max_fds
         for: 5m
@@ -356,4 +356,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} open file descriptors, close to the limit"
           description: "At the limit it cannot accept connections or open files."
-          runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefewdescriptorsleft
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethefewdescriptorsleft

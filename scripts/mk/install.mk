@@ -14,9 +14,9 @@ INSTALL_CONFIG = $(DESTDIR)$(SYSCONFDIR)/lethe/lethe.yaml
 
 INSTALL_PROGRAMS := lethed lethectl
 INSTALL_OPS := $(filter-out %.md,$(wildcard scripts/ops/*))
-INSTALL_EXAMPLES := $(wildcard docs/examples/*.py)
-INSTALL_DOCS := README.md ARCHITECTURE.md CHANGELOG.md LICENSE api/openapi.yaml $(filter-out docs/README.md,$(wildcard docs/*.md))
-INSTALL_PAGES := $(wildcard docs/guides/*.md docs/reference/*.md)
+# They keep their folders, so that the links between them work.
+INSTALL_DOCS := LICENSE api/openapi.yaml scripts/ops/README.md \
+                $(wildcard *.md api/clients/*/*.md conf/*/*.md docs/*.md docs/*/*.md docs/images/* docs/examples/*.py)
 INSTALL_MAN = $(foreach page,$(notdir $(MAN_PAGES)),man/man$(patsubst .%,%,$(suffix $(page)))/$(page))
 INSTALL_SAMPLES := conf/lethe.yaml conf/prometheus/lethe.rules.yml conf/prometheus/prometheus.yml conf/grafana/lethe.json
 
@@ -42,9 +42,7 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 	sed -i 's|file:///usr/|file://$(PREFIX)/|' $(INSTALL_SHARE)/lethe/lethe.rules.yml
 	install -m 755 scripts/convert-export scripts/make-certs $(INSTALL_SHARE)/lethe
 	install -D -m 755 -t $(INSTALL_SHARE)/lethe/ops $(INSTALL_OPS)
-	install -D -m 644 -t $(INSTALL_SHARE)/doc/lethe $(INSTALL_DOCS)
-	set -e; for page in $(INSTALL_PAGES:docs/%=%); do install -D -m 644 docs/$$page $(INSTALL_SHARE)/doc/lethe/$$page; done
-	install -D -m 644 -t $(INSTALL_SHARE)/doc/lethe/examples $(INSTALL_EXAMPLES)
+	set -e; for file in $(INSTALL_DOCS); do install -D -m 644 $$file $(INSTALL_SHARE)/doc/lethe/$$file; done
 	install -D -m 644 conf/systemd/lethe.sysusers $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	install -d $(DESTDIR)$(UNITDIR) $(dir $(INSTALL_CONFIG))
 	sed -e 's|/usr/local/|$(PREFIX)/|' -e 's|/etc/lethe/|$(SYSCONFDIR)/lethe/|' conf/systemd/lethed.service \
@@ -55,11 +53,10 @@ uninstall: $(BUILD)/install/lethe.yaml ## remove installed files, but not data a
 	rm -f $(INSTALL_PROGRAMS:%=$(INSTALL_BIN)/%) $(INSTALL_MAN:%=$(INSTALL_SHARE)/%) $(COMPLETIONS:%=$(INSTALL_SHARE)/%)
 	rm -f $(foreach file,$(INSTALL_SAMPLES) convert-export make-certs,$(INSTALL_SHARE)/lethe/$(notdir $(file)))
 	rm -f $(foreach file,$(INSTALL_OPS),$(INSTALL_SHARE)/lethe/ops/$(notdir $(file)))
-	rm -f $(foreach file,$(INSTALL_DOCS),$(INSTALL_SHARE)/doc/lethe/$(notdir $(file)))
-	rm -f $(patsubst docs/%,$(INSTALL_SHARE)/doc/lethe/%,$(INSTALL_EXAMPLES) $(INSTALL_PAGES))
+	rm -rf $(INSTALL_SHARE)/doc/lethe
 	rm -f $(DESTDIR)$(UNITDIR)/lethed.service $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	if cmp -s $(BUILD)/install/lethe.yaml $(INSTALL_CONFIG); then rm -f $(INSTALL_CONFIG); fi
-	-rmdir $(INSTALL_SHARE)/lethe/ops $(INSTALL_SHARE)/lethe $(addprefix $(INSTALL_SHARE)/doc/lethe/,examples guides reference) $(INSTALL_SHARE)/doc/lethe
+	-rmdir $(INSTALL_SHARE)/lethe/ops $(INSTALL_SHARE)/lethe
 	if [ -d $(dir $(INSTALL_CONFIG)) ]; then rmdir --ignore-fail-on-non-empty $(dir $(INSTALL_CONFIG)); fi
 
 install-check: man ## test install and uninstall in an empty folder

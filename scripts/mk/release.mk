@@ -27,11 +27,12 @@ RELEASE_TREE = $(BUILD)/release-tree
 ARCHITECTURE = $(shell dpkg --print-architecture)
 RELEASE_IMAGE = $(RELEASE)/lethe-$(VERSION)-image-$(ARCHITECTURE).tar
 RELEASE_PROGRAMS = lethe-$(VERSION)-linux-$(ARCHITECTURE)
+PROGRAMS_TREE = $(RELEASE_TREE)/build/$(RELEASE_PROGRAMS)
 IN_RELEASE_TREE = --no-print-directory -C $(RELEASE_TREE) BUILD=build
 refuse_release = { echo "release: $(1)" >&2; exit 1; }
 
-# The first stage of the Dockerfile builds the package, on Debian 12. The archive of the programs and the image have the
-# programs of that package, so its debug symbols fit all three.
+# The first stage of the Dockerfile builds the package, on Debian 12. The image and the archive for /usr/local have the
+# files of that package, so its debug symbols fit all three.
 .PHONY: release
 release: ## build and test the source archive, the package, the programs, the image and the clients of the last commit, in $(BUILD)/release
 	$(Q)git diff --quiet HEAD || $(call refuse_release,commit your changes first)
@@ -47,8 +48,10 @@ release: ## build and test the source archive, the package, the programs, the im
 	$(Q)docker build --target build --build-arg BASE=lethe-base:bookworm -t lethe-build $(RELEASE_TREE)
 	$(Q)docker run --rm lethe-build sh -c 'cd build/deb && tar -c lethe_*.deb lethe-dbgsym_*.deb' | tar -x -C $(RELEASE)
 	$(Q)dpkg-deb --extract $(RELEASE)/lethe_*.deb $(RELEASE_TREE)/build/package
-	$(Q)install -D -p -t $(RELEASE_TREE)/build/$(RELEASE_PROGRAMS) $(RELEASE_TREE)/build/package/usr/bin/*
-	$(Q)cp LICENSE conf/debian/copyright $(RELEASE_TREE)/build/$(RELEASE_PROGRAMS)
+	$(Q)mv $(RELEASE_TREE)/build/package/usr $(PROGRAMS_TREE)
+	$(Q)sed -i 's|file:///usr/|file:///usr/local/|' $(PROGRAMS_TREE)/share/lethe/lethe.rules.yml
+	$(Q)install -m 644 LICENSE $(PROGRAMS_TREE)/share/doc/lethe
+	$(Q)install -D -m 644 -t $(PROGRAMS_TREE)/lib/systemd/system conf/systemd/lethed.service
 	$(Q)$(TAR_GZ) $(RELEASE)/$(RELEASE_PROGRAMS).tar.gz -C $(RELEASE_TREE)/build $(RELEASE_PROGRAMS)
 	$(Q)$(MAKE) $(IN_RELEASE_TREE) BASE=lethe-base:trixie BUILD_BASE=lethe-base:bookworm TAG=lethe:$(VERSION) \
 	    REVISION=$(REVISION) docker

@@ -41,8 +41,8 @@ has_all() {
         share/fish/vendor_completions.d/lethectl.fish share/lethe/lethe.yaml share/lethe/lethe.rules.yml \
         share/lethe/prometheus.yml share/lethe/lethe.json share/lethe/ops/rolling-restart share/lethe/ops/lib.sh \
         share/lethe/ops/backup share/lethe/ops/offsite share/lethe/convert-export share/lethe/make-certs \
-        share/doc/lethe/README.md share/doc/lethe/guides/install.md share/doc/lethe/openapi.yaml share/doc/lethe/LICENSE \
-        lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf; do
+        share/doc/lethe/README.md share/doc/lethe/docs/guides/install.md share/doc/lethe/api/openapi.yaml \
+        share/doc/lethe/LICENSE lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf; do
         [ -s "$root/opt/lethe/$file" ] || { echo "no $file" && return 1; }
     done
     [ -s "$root/etc/lethe/lethe.yaml" ]
@@ -83,7 +83,7 @@ unit_verifies() {
 # The runbook of an alert is the section of an installed page.
 alerts_name_the_runbook() {
     pages=$(sed -n 's|.*runbook_url: file://\([^#]*\)#.*|\1|p' "$root/opt/lethe/share/lethe/lethe.rules.yml" | sort -u)
-    [ "$pages" = /opt/lethe/share/doc/lethe/reference/alerts.md ] && [ -s "$root$pages" ]
+    [ "$pages" = /opt/lethe/share/doc/lethe/docs/reference/alerts.md ] && [ -s "$root$pages" ]
 }
 
 ops_run() {
@@ -102,7 +102,7 @@ interpreters_are_declared() {
 guide_has_no_warning() (
     PATH=$root/opt/lethe/bin:$root/opt/lethe/share/lethe:$PATH
     mkdir "$temp/guide" && cd "$temp/guide" &&
-        sed -n '/make-certs certs/,/^END/p' "$root/opt/lethe/share/doc/lethe/guides/install.md" |
+        sed -n '/make-certs certs/,/^END/p' "$root/opt/lethe/share/doc/lethe/docs/guides/install.md" |
         sed 's|/usr/share/lethe/||; s|/etc/lethe/node|certs/node-db1|g; s|/etc/lethe|certs|g' | sh -e &&
         [ "$(lethed --config lethe.yaml --node-name db1 --check-config 2>&1 | tee /dev/stderr)" = "the configuration is valid" ]
 )

@@ -68,6 +68,20 @@ def the_programs_have_the_notices_of_rocksdb():
             check(notice in text, f"no '{notice}' in: {text}")
 
 
+def the_installed_guides_have_no_dead_links():
+    """The archive has the pages of the package. Source code and its READMEs are not installed."""
+    with tarfile.open(RELEASE / PROGRAMS) as archive:
+        files = {name.partition("/share/doc/lethe/")[2]: name for name in archive.getnames()}
+        links = {
+            os.path.normpath(os.path.join(os.path.dirname(page), link))
+            for page, name in files.items()
+            if re.fullmatch(r"README\.md|docs/(guides|reference)/.*\.md", page)
+            for link in re.findall(r"\]\(([^):#]+)[)#]", archive.extractfile(name).read().decode())
+        }
+    check("scripts/ops/README.md" in links, links)
+    equal({link for link in links - set(files) if link.endswith(".md") and not re.match("src/|tests/", link)}, set())
+
+
 def on_a_new_system(suite, script):
     """Returns the output of a script. Its reader answers the questions of apt with yes."""
     script = f"""echo 'APT::Get::Assume-Yes "true";' >/etc/apt/apt.conf.d/yes && apt-get -q update\n{script}"""
@@ -82,7 +96,9 @@ def the_programs_work_on(suite):
 cd /srv && cp /release/{PROGRAMS} .
 {commands}
 lethed --version && lethectl --version
-apt-get -q install --no-install-recommends python3 curl && tar -xzf /release/{SOURCE}
+apt-get -q install --no-install-recommends python3 curl openssl systemd && tar -xzf /release/{SOURCE}
+systemd-sysusers && id lethe && systemd-analyze verify --man=no lethed.service
+/usr/local/share/lethe/make-certs certs orders db1=db1.example.org
 BIN=/usr/local/bin lethe-{VERSION}/scripts/demo
 """
     text = on_a_new_system(suite, script)
@@ -131,6 +147,7 @@ def main():
         archives_have_the_licence,
         the_image_loads,
         the_programs_have_the_notices_of_rocksdb,
+        the_installed_guides_have_no_dead_links,
         a_crash_of_the_image_resolves,
     ):
         runner.run(test.__name__, test)

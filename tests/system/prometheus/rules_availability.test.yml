@@ -294,7 +294,7 @@ tests:
             exp_annotations:
               summary: "a is degraded: syncs take 480ms, 2ms on the others"
               description: "Other nodes have taken over its leaderships where they can. 'lethectl status' has the details."
-              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethenodedegraded
+              runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethenodedegraded
 
   - name: replicas take long to move to other zones
     interval: 1m

@@ -31,7 +31,7 @@ tests:
             exp_annotations:
               summary: "The last full backup ended 1d 3h 0m 0s ago"
               description: "Every restore depends on a full backup. Until there is a new one, differential backups grow, and old backups keep deleted messages."
-              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefullbackupold
+              runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethefullbackupold
 
   - name: differential backups stop, and the full one is recent
     interval: 1m
@@ -56,4 +56,4 @@ tests:
             exp_annotations:
               summary: "The last complete backup ended 3h 0m 0s ago"
               description: "A restore would lose all later messages, and undo all later deletes."
-              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethebackupold
+              runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethebackupold

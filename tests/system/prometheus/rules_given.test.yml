@@ -190,7 +190,7 @@ tests:
             exp_annotations:
               summary: "The Raft log of slot 7 on a has 200MiB"
               description: "That is over twice cluster.raft_log_retention.max_bytes. A replica receives a copy of the slot, or compaction is blocked."
-              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethelogtoolarge
+              runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethelogtoolarge
       - eval_time: 65m
         alertname: LetheReplicaLagging
         exp_alerts:
@@ -198,7 +198,7 @@ tests:
             exp_annotations:
               summary: "2 replicas lag behind their leader a"
               description: "For ten minutes, replicas have lacked more than cluster.replica_lag_threshold entries. 'lethectl replica list --lagging' lists them."
-              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethereplicalagging
+              runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethereplicalagging
       - eval_time: 65m
         alertname: LetheTooManyDeleteRecords
         exp_alerts:
@@ -206,4 +206,4 @@ tests:
             exp_annotations:
               summary: "a has 150000 delete records, and cannot remove the old ones"
               description: "Records are older than delete_log.retention_days. 'lethectl status' shows the slot, and what blocks their removal."
-              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethetoomanydeleterecords
+              runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethetoomanydeleterecords

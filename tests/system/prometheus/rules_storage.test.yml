@@ -325,7 +325,7 @@ tests:
             exp_annotations:
               summary: "The cluster has never had a full backup"
               description: "Every restore depends on a full backup. Until there is a new one, differential backups grow, and old backups keep deleted messages."
-              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethefullbackupold
+              runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethefullbackupold
       - eval_time: 55m
         alertname: LetheBackupOld
         exp_alerts: []
@@ -336,7 +336,7 @@ tests:
             exp_annotations:
               summary: "The cluster has never been backed up"
               description: "A restore would lose all later messages, and undo all later deletes."
-              runbook_url: file:///usr/share/doc/lethe/reference/alerts.md#lethebackupold
+              runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethebackupold
 
   - name: after a restore, nodes are missing, and then return with the old data
     interval: 15s

@@ -111,7 +111,7 @@ def test_every_alert_has_a_runbook():
     for alert, rule in rules.items():
         for name in ("summary", "description"):
             check(rule["annotations"].get(name), f"{alert} lacks '{name}'")
-        url = f"file:///usr/share/doc/lethe/reference/alerts.md#{alert.lower()}"
+        url = f"file:///usr/share/doc/lethe/docs/reference/alerts.md#{alert.lower()}"
         check(rule["annotations"].get("runbook_url") == url, f"{alert}: runbook_url must be {url}")
         start = {"warning": "Warning. ", "critical": "Critical. "}[rule["labels"]["severity"]]
         check(sections[alert].startswith(start), f"the section {alert} must begin with '{start}'")
