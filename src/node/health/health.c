@@ -266,6 +266,16 @@ bool health_is_well(const struct node *node, node_id id)
     return peer != NULL && fitness_of_peer(node, peer) == FITNESS_WELL;
 }
 
+static bool is_sending_install(const struct group *group)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    for (uint32_t i = 0; i < status.peers_count; i++)
+        if (status.peers[i].install_session != 0 && status.peers[i].active)
+            return true;
+    return false;
+}
+
 enum raft_may_lead health_may_lead(const struct group *group)
 {
     const struct node *node = group->node;
@@ -274,6 +284,10 @@ enum raft_may_lead health_may_lead(const struct group *group)
         return RAFT_LEAD_YES;
     if (fitness == FITNESS_UNWILLING)
         return cannot_lead(node) ? RAFT_LEAD_NO : RAFT_LEAD_LAST;
+
+    /* An install may itself make its sender slow. If each sender then gave way, each would begin it again. */
+    if (is_sending_install(group))
+        return RAFT_LEAD_YES;
 
     /* Give way only to a better voter. Without one, this node must also accept a leadership that is handed to it. */
     for (uint32_t i = 0; i < node->peers_count; i++) {

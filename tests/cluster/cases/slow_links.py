@@ -1,15 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """A node that missed deletes returns over bad links, while the others accept sends and deletes: over links
 with 1 Mbit/s, over links that lose packets, and over one that loses nearly everything until it is
-repaired. The node catches up by a delta or by full copies, queues stay bounded, and no election is
-started."""
+repaired. The node catches up by a delta or by full copies, queues stay bounded, and a slot keeps its
+leader until the node has it."""
 import time
 
 from tests.lib.behind import SNAP, Behind
 from tests.lib.context import expect, seconds_until
 from tests.lib.netns import Network, loss
-
-from .partitions import terms
 
 TITLE = "a node catches up over slow and lossy links"
 CI_SECONDS = 0
@@ -17,6 +15,7 @@ SECONDS = 180
 QUEUED_MAX_BYTES = 4 << 20  # two catch-ups with four chunks each, and the entries that Raft sends ahead
 ARRIVES_S = 180  # 7 MB take a minute at 1 Mbit/s
 HOPELESS_S = 12
+LOST_LEADERSHIP = "this node no longer leads the slot"
 MISSED_BATCHES = 12  # besides the deletes, to get a delta of several chunks
 
 
@@ -38,14 +37,14 @@ class Return:
 
     def __init__(self, cluster, behind):
         self.cluster, self.behind = cluster, behind
-        self.terms = terms(cluster)
         self.queued = 0
 
     def is_complete(self):
         self.queued = max(self.queued, *(self.cluster.metric(node, "peer_queued_bytes") for node in self.cluster.nodes))
         expect(self.queued < QUEUED_MAX_BYTES, f"{self.queued:.0f} bytes are queued for peers")
-        now = terms(self.cluster)
-        expect(now == self.terms, f"elections while a node catches up: terms {self.terms} became {now}")
+        # A leader whose link is full is degraded. It may hand a slot over, but not in the middle of a catch-up.
+        for node in self.behind.staying:
+            expect(LOST_LEADERSHIP not in node.log_text(), f"node {node.id} has lost a slot during a catch-up")
         # Log entries that the node needs after its copy is complete must be kept.
         self.cluster.admin("/v1/admin/log:compact", {}, among=self.behind.staying)
         return self.behind.is_caught_up()
