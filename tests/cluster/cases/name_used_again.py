@@ -13,7 +13,7 @@ SECONDS = 50
 
 def one_round(context, cluster, behind, full):
     third = behind.third
-    lasts = {c: behind.client.batch(behind.staying[0], c, 40, True)["seqs"][-1] for c in behind.channels}
+    lasts = {c: behind.client.must_batch(behind.staying[0], c, 40)["seqs"][-1] for c in behind.channels}
     cluster.settle()
     behind.leave()
     load = context.load(cluster, clearers=3, deleters=1, rate=120, nodes=behind.staying)

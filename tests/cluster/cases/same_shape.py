@@ -36,7 +36,7 @@ def one_change(context, cluster, clients, channels, number, moves=None):
     client, impatient = clients
     slot = slot_of(channels[0][1], cluster.slot_count)
     old = cluster.leader(slot)
-    lasts = {c: client.batch(old, c, 60, True)["seqs"][-1] for c in channels}
+    lasts = {c: client.must_batch(old, c, 60)["seqs"][-1] for c in channels}
     others = cluster.others(old)
     cluster.proxy.split([old.id], [n.id for n in others])
     for i, channel in enumerate(channels):
@@ -70,7 +70,7 @@ def other_set(cluster, client):
     """Changes node 3: its deleted interval has the correct first seq, last seq and count, but other seqs.
     Returns how long the repair took."""
     channel, third = (2, "shape-set"), cluster.node(3)
-    first = client.batch(cluster.nodes[0], channel, 60, True)["seqs"][20]
+    first = client.must_batch(cluster.nodes[0], channel, 60)["seqs"][20]
     gone = client.delete(cluster.nodes[0], channel, {"seqs": [first, first + 5, first + 9]}, "shape/set")
     expect(gone["status"] == 200, f"a delete returned {gone}")
     cluster.settle()
