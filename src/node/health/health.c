@@ -271,7 +271,7 @@ static bool is_sending_install(const struct group *group)
     struct raft_status status;
     raft_status(group->raft, &status);
     for (uint32_t i = 0; i < status.peers_count; i++)
-        if (status.peers[i].install_session != 0 && status.peers[i].active)
+        if (status.peers[i].install_session != 0)
             return true;
     return false;
 }
