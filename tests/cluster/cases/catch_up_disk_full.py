@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The disk of a node that catches up is full. Later, its disk is so slow that the sender gives up. The node
-never reports success too early: it waits, or stops and starts again, and catches up when the disk works."""
+"""The disk of a node that catches up is full. Later, its disk stalls, and the node pauses until the sender gives
+up. The node never reports success too early: it waits, or stops and starts again, and catches up when the disk
+works."""
 import time
 
 from tests.lib import faults
@@ -11,7 +12,7 @@ TITLE = "node catches up with a full disk, then with a slow one"
 CI_SECONDS = 0
 SECONDS = 60
 MIB = 1 << 20
-STUCK_SECONDS = 13  # a sender gives up after 10 s; a stuck disk stops the node after 30 s
+STUCK_SECONDS = 13  # a stuck disk stops the node after 30 s
 GIVEN_UP = "the peer fetched nothing for too long"
 SETTINGS = {
     "cluster": dict(SNAP, catchup_bytes_per_second="500KiB"),
@@ -59,7 +60,7 @@ def given_up(behind):
 
 
 def out_of_time(context, cluster, behind):
-    """The disk stalls while chunks arrive. The sender ends the session in the middle."""
+    """The disk stalls while chunks arrive. The sender waits for that, but not for a node that is silent for 10 s."""
     third = behind.third
     behind.leave().miss(full=True)
     third.start()
@@ -67,8 +68,11 @@ def out_of_time(context, cluster, behind):
     stuck = faults.Strace(third, f"fdatasync,fsync:delay_enter={STUCK_SECONDS}000000")
     context.undo.append(stuck.close)
     before = given_up(behind)
+    time.sleep(STUCK_SECONDS)
+    stuck.close()
+    third.pause()
     wait_until(lambda: given_up(behind) > before, 20, "the sender gives up")
-    stuck.close()  # first: the node answers no request while its loop is in a sync
+    third.resume()
     behind.wait_whole(60)
     expect("has diverged" not in third.log_text(starts=1), f"node 3 used an incomplete copy\n{third.log_tail(15)}")
     expect(third.is_running(), "node 3 stopped because its disk stalled for a while")

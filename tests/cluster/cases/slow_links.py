@@ -9,6 +9,8 @@ from tests.lib.behind import SNAP, Behind
 from tests.lib.context import expect, seconds_until
 from tests.lib.netns import Network, loss
 
+from .partitions import terms
+
 TITLE = "a node catches up over slow and lossy links"
 CI_SECONDS = 0
 SECONDS = 180
@@ -56,7 +58,7 @@ def come_back(context, cluster, net, behind, how, full):
     for number in range(MISSED_BATCHES):
         behind.batch(behind.channels[number % len(behind.channels)], 200)
     behind.miss(full=full)
-    way = Return(cluster, behind)
+    way, terms_before = Return(cluster, behind), terms(cluster)
     how(net, behind.third.id)
     load = context.load(cluster, senders=1, deleters=2, rate=25)
     behind.third.start().wait_ready(60)
@@ -69,8 +71,11 @@ def come_back(context, cluster, net, behind, how, full):
     spent = seconds_until(way.is_complete, ARRIVES_S, f"node {behind.third.id} is up to date", pause=0.5)
     load.stop()
     net.heal()
-    modes = behind.modes()
-    expect(("full" in modes) == full and ("delta" in modes) != full, f"it caught up by {modes}")
+
+    # Only the sender of a copy keeps the entries that follow it. A later leader may have to add a delta.
+    modes, has_new_leader = behind.modes(), terms(cluster) != terms_before
+    allowed = [{"full"}, {"full", "delta"}] if has_new_leader else [{"full"}]
+    expect(set(modes) in (allowed if full else [{"delta"}]), f"it caught up by {modes}")
     return spent, way.queued
 
 

@@ -39,6 +39,10 @@ def run(context):
         )
         strace.close()
         load.nodes = cluster.nodes
+        wait_until(lambda n=leader: n.get("/readyz?exclude=degraded")[0] == 200, 30, "the slow node serves again")
+
+        # Its probation would grow with each round.
+        cluster.admin(f"/v1/alarms/{leader.id}-degraded:clear", {}, wanted=(200, 404), among=[leader])
         wait_until(lambda n=leader: n.get("/readyz")[0] == 200, 30, "the slow node is ready again")
         rounds += 1
     context.note(f"{rounds} stalls, sends accepted again after at most {slowest:.1f} s")
