@@ -117,11 +117,15 @@ void election_start(struct raft *raft, bool pre, bool transfer)
         election_count(raft, raft->self, /* yes */ true);
 }
 
+static bool is_vote_durable(const struct raft *raft)
+{
+    return !raft->hard_dirty && raft->hard_state_seq <= raft->durable_seq;
+}
+
 /* Counts a candidate's vote for itself, if that vote is durable by now. */
 void election_count_own_vote(struct raft *raft)
 {
-    bool is_vote_durable = !raft->hard_dirty && raft->hard_state_seq <= raft->durable_seq;
-    if (raft->role == RAFT_CANDIDATE && is_vote_durable)
+    if (raft->role == RAFT_CANDIDATE && is_vote_durable(raft))
         election_count(raft, raft->self, /* yes */ true);
 }
 
@@ -149,11 +153,36 @@ void election_count(struct raft *raft, node_id voter, bool yes)
     }
 }
 
-/* Advances the election timer of a node that does not lead, and starts a pre-vote when the timer has run out. */
+static bool was_refused(const struct raft *raft)
+{
+    for (uint32_t i = 0; i < raft->ballots_count; i++)
+        if (raft->ballots[i].answer < 0)
+            return true;
+    return false;
+}
+
+static uint32_t ticks_until_campaign(const struct raft *raft)
+{
+    if (raft->role == RAFT_CANDIDATE)
+        return raft->election_timeout << raft->election_doublings;
+
+    /* The last choice lets the other nodes go first, also after an election that has failed. */
+    return raft->election_timeout + (raft->may_lead == RAFT_LEAD_LAST ? raft->options.election_ticks : 0);
+}
+
+/* Advances the election timer of a node that does not lead, and starts a pre-vote when the timer has run out.
+ *
+ * An election needs a sync on the candidate and then one on the voters, and each new election cancels the last. So that
+ * a slow disk cannot prevent all of them, the timer stands still during this node's own sync, and a candidate whom the
+ * voters have not answered in time waits twice as long in its next election. */
 void election_tick(struct raft *raft)
 {
-    if (++raft->election_elapsed < raft->election_timeout)
+    enum { DOUBLINGS_MAX = 3 };
+    if (!is_vote_durable(raft) || ++raft->election_elapsed < ticks_until_campaign(raft))
         return;
+
+    if (raft->role == RAFT_CANDIDATE && !was_refused(raft) && raft->election_doublings < DOUBLINGS_MAX)
+        raft->election_doublings++;
     election_start(raft, /* pre */ true, /* transfer */ false);
 }
 

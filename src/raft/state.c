@@ -17,9 +17,9 @@ static void set_role(struct raft *raft, enum raft_role role)
  * fail. */
 void state_set_leader(struct raft *raft, node_id leader)
 {
-    /* A quarantined node campaigns after it has refused several pre-votes. With a leader, that count restarts. */
+    /* Both count what has gone wrong in elections since the last leader. */
     if (leader != 0)
-        raft->refused_prevotes_count = 0;
+        raft->refused_prevotes_count = raft->election_doublings = 0;
 
     if (raft->leader == leader)
         return;
