@@ -76,7 +76,8 @@ static struct cost cost_of_peer(const struct observations *seen, const struct fr
 }
 
 /* Finds the cost within which a majority of the cluster stays, without this node. Only a minority can be much slower
- * than that. Returns false if the peers that answer are no majority. */
+ * than that. If the peers that answer are a majority only with this node, it is the cost of the slowest, so that the
+ * loss of a node does not cure another. Returns false if they are fewer, or if one node is no minority. */
 static bool find_majority_cost(const struct observations *seen, struct cost *ret)
 {
     struct cost costs[NODE_MEMBERS_MAX];
@@ -84,11 +85,11 @@ static bool find_majority_cost(const struct observations *seen, struct cost *ret
     for (uint32_t i = 0; i < seen->peers_count; i++)
         if (seen->peers[i].report != NULL)
             costs[count++] = cost_of_peer(seen, seen->peers[i].report);
-    if (count < majority)
+    if (count + 1 < majority || seen->peers_count < 2)
         return false;
 
     qsort(costs, count, sizeof(*costs), compare_costs);
-    *ret = costs[majority - 1];
+    *ret = costs[MIN(count, majority) - 1];
     return true;
 }
 

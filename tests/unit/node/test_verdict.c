@@ -118,6 +118,15 @@ START_TEST(every_cut_with_a_way_around_it_is_noticed)
 }
 END_TEST
 
+START_TEST(a_slow_node_stays_slow_while_another_is_down)
+{
+    enum { NEVER = FRAME_DELAY_MAX_MS };
+    struct measured measured = {.count = 3, .syncs_ms = {[1] = 400}, .pings_ms = {[1][2] = NEVER, [2][3] = NEVER}};
+    ck_assert_int_eq(verdict_at(&measured, 1).cause, NODE_SLOW_SYNCS);
+    ck_assert_int_eq(verdict_at(&measured, 3).cause, NODE_WELL);
+}
+END_TEST
+
 START_TEST(only_a_minority_is_slow)
 {
     struct rng rng = rng_of(1);
@@ -147,5 +156,6 @@ Suite *suite_verdict(void)
     return UNIT_SUITE("verdict", 60, a_slow_disk_is_named_with_both_times,
                       a_difference_that_no_user_notices_is_no_fault, a_bad_link_is_blamed_on_both_ends,
                       slow_links_of_one_node_are_blamed_on_that_node_alone, the_links_of_an_unsound_node_are_not_blamed,
-                      every_cut_with_a_way_around_it_is_noticed, only_a_minority_is_slow);
+                      every_cut_with_a_way_around_it_is_noticed, a_slow_node_stays_slow_while_another_is_down,
+                      only_a_minority_is_slow);
 }
