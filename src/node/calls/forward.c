@@ -99,9 +99,10 @@ void forward_lost(struct node *node, node_id peer)
 void forward_leader_changed(struct group *group)
 {
     struct node *node = group->node;
+    node_id leader = atomic_load(&group->holds) ? group->leader : group->reported_leader;
     LIST_EACH (item, &node->calls->forwarded) { /* a read that is sent again moves to the end of the list */
         struct node_call *call = CALL_OF(item);
-        if (call->slot != group->slot || call->priv.forwarded_to == group->leader)
+        if (call->slot != group->slot || call->priv.forwarded_to == leader)
             continue;
         if (call->kind == NODE_CALL_QUESTION) /* it is for one node, whoever leads */
             continue;

@@ -88,6 +88,8 @@ static void set_reported_leader(struct group *group, node_id id)
     }
     group->reported_leader = id;
     group_mark_stats_stale(group);
+    if (id != 0 && !atomic_load(&group->holds))
+        route_leader_changed(group);
 }
 
 /* Stores the table's revision in settled_revision of each slot whose leader reports it as settled.

@@ -235,8 +235,8 @@ START_TEST(calls_succeed_while_the_leader_drains)
 }
 END_TEST
 
-/* A command that is forwarded to a node which has just ended would have an unknown outcome. */
-START_TEST(a_node_without_a_replica_does_not_ask_a_leader_that_has_stopped)
+/* Makes four nodes. Sets the slot of the channel "c", and the node that has no replica of it. */
+static struct world *world_with_outsider(slot_id *ret_slot, node_id *ret_outsider)
 {
     enum { NODES = 4, SLOTS = 4, SETTLE_MS = 5300 };
     struct world_options options;
@@ -246,10 +246,35 @@ START_TEST(a_node_without_a_replica_does_not_ask_a_leader_that_has_stopped)
     struct world *world = test_world_of(&options, NULL);
     world_run(world, SETTLE_MS);
 
-    slot_id slot = channel_slot(test_channel("c"), SLOTS);
-    node_id asking = 1;
-    while (atomic_load(&world_node(world, asking)->groups[slot].holds))
-        asking++;
+    *ret_slot = channel_slot(test_channel("c"), SLOTS);
+    *ret_outsider = 1;
+    while (atomic_load(&world_node(world, *ret_outsider)->groups[*ret_slot].holds))
+        ++*ret_outsider;
+    return world;
+}
+
+START_TEST(a_call_without_a_replica_ends_soon_after_an_election)
+{
+    slot_id slot;
+    node_id asking;
+    struct world *world = world_with_outsider(&slot, &asking);
+    world->machines[world_leader(world, slot)].is_paused = true;
+
+    struct test_call send;
+    ck_assert_int_eq(test_call_command(world, asking, &send, slot, test_append("c", "x", NULL), 60000), OK);
+    test_wait(world, &send, 10000);
+    ck_assert_int_eq(send.call.err, ERR_OUTCOME_UNKNOWN);
+    test_call_done(&send);
+    world_free(world);
+}
+END_TEST
+
+/* A command that is forwarded to a node which has just ended would have an unknown outcome. */
+START_TEST(a_node_without_a_replica_does_not_ask_a_leader_that_has_stopped)
+{
+    slot_id slot;
+    node_id asking;
+    struct world *world = world_with_outsider(&slot, &asking);
 
     /* The asking node has neither a new announcement, nor has it seen the link break. */
     node_id stopped = world_leader(world, slot);
@@ -893,7 +918,8 @@ Suite *suite_handover(void)
         an_abandoned_call_does_not_start_again, an_abandoned_call_does_not_follow_a_refusal,
         calls_succeed_during_a_transfer, a_command_succeeds_in_the_turn_in_which_the_leader_steps_down,
         a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,
-        a_node_without_a_replica_does_not_ask_a_leader_that_has_stopped, a_call_waits_a_bounded_time_for_a_leader,
+        a_node_without_a_replica_does_not_ask_a_leader_that_has_stopped,
+        a_call_without_a_replica_ends_soon_after_an_election, a_call_waits_a_bounded_time_for_a_leader,
         a_new_leader_shows_everything_that_was_acknowledged, a_call_at_an_old_leader_ends_soon_after_an_election,
         leaders_are_spread_evenly, leaders_stay_when_balancing_is_off,
         leaders_stay_while_that_of_another_slot_is_unknown, a_peer_that_answers_rarely_counts_as_up,
