@@ -106,11 +106,19 @@ static void begin_sickness(struct world *world, struct sickness *sickness)
     }
 }
 
-/* Sends a message and reads it, at the nodes in turn. Like a proxy, it leaves out those that ask to be avoided. */
-static void make_requests(struct world *world, uint64_t number)
+/* A sick node that gets only installs does not sync its log, so it can lose its verdict. But it is behind then. */
+static bool is_left_out(const struct sickness *sickness, const struct machine *machine)
+{
+    struct node_cluster cluster;
+    node_get_cluster(machine->node, &cluster);
+    return node_is_avoided(machine->node) || (machine->id == sickness->node && cluster.readiness.slots_behind > 0);
+}
+
+/* Sends a message and reads it, at the nodes in turn. Like a proxy, it leaves out a sick node that is not ready. */
+static void make_requests(struct world *world, const struct sickness *sickness, uint64_t number)
 {
     struct machine *machine = &world->machines[number % world->nodes + 1];
-    if (!machine_is_live(machine) || !world_is_member(world, machine->id) || node_is_avoided(machine->node))
+    if (!machine_is_live(machine) || !world_is_member(world, machine->id) || is_left_out(sickness, machine))
         return;
 
     char line[96];
@@ -133,7 +141,7 @@ static bool run_sick(struct world *world, const struct sickness *sickness, uint6
         if (sickness->freeze_ms != 0)
             world->machines[sickness->node].is_paused = age_ms % sickness->every_ms < sickness->freeze_ms;
         if (age_ms % REQUEST_EACH_MS == 0)
-            make_requests(world, age_ms / REQUEST_EACH_MS);
+            make_requests(world, sickness, age_ms / REQUEST_EACH_MS);
         if (!world_run(world, STEP_MS))
             return false;
 
