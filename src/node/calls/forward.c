@@ -92,6 +92,12 @@ void forward_lost(struct node *node, node_id peer)
     }
 }
 
+/* Whether the call is for the node that it was sent to, whoever leads. The answer of another would be taken for its. */
+static bool is_for_one_node(const struct node_call *call)
+{
+    return call->kind == NODE_CALL_QUESTION || call->kind == NODE_CALL_ANNOUNCE;
+}
+
 /* Called when the slot has a new leader. Handles the calls that still wait for a response from a former leader, which
  * either answers soon or is cut off and never answers. A read is simply sent again, to the new leader. Any other call
  * may already have had an effect, and must not be repeated. Its deadline is shortened, so that its client does not wait
@@ -104,7 +110,7 @@ void forward_leader_changed(struct group *group)
         struct node_call *call = CALL_OF(item);
         if (call->slot != group->slot || call->priv.forwarded_to == leader)
             continue;
-        if (call->kind == NODE_CALL_QUESTION) /* it is for one node, whoever leads */
+        if (is_for_one_node(call))
             continue;
 
         if (call->kind == NODE_CALL_READ)
@@ -162,8 +168,7 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     }
 
     enum err err = response->err;
-    /* A NODE_CALL_QUESTION and a part of a fan-out are for one particular node, so they cannot be retried elsewhere. */
-    bool is_for_leader = call->kind != NODE_CALL_QUESTION && !call->priv.is_part;
+    bool is_for_leader = !is_for_one_node(call) && !call->priv.is_part; /* each part of a fan-out has its own node */
 
     bool names_third_node = response->leader != 0 && response->leader != from && response->leader != node->options.id;
     if (is_for_leader && err_kind(err) == ERR_KIND_REFUSED && names_third_node) {

@@ -253,6 +253,24 @@ static struct world *world_with_outsider(slot_id *ret_slot, node_id *ret_outside
     return world;
 }
 
+/* A node that starts or stops refuses all calls. The sender must not take another answer for its report. */
+START_TEST(no_other_node_answers_a_refused_announcement)
+{
+    slot_id slot;
+    node_id unused;
+    struct world *world = world_with_outsider(&slot, &unused);
+    struct node *sender = world_node(world, world_leader(world, 0));
+    const struct report *report = &sender->membership->reports[0];
+
+    node_drain(world_node(world, report->node));
+    world_run(world, 100);
+    uint64_t heard_ms = report->heard_ms;
+    world_run(world, 3000);
+    ck_assert_uint_eq(report->heard_ms, heard_ms);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_call_without_a_replica_ends_soon_after_an_election)
 {
     slot_id slot;
@@ -919,12 +937,12 @@ Suite *suite_handover(void)
         calls_succeed_during_a_transfer, a_command_succeeds_in_the_turn_in_which_the_leader_steps_down,
         a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,
         a_node_without_a_replica_does_not_ask_a_leader_that_has_stopped,
-        a_call_without_a_replica_ends_soon_after_an_election, a_call_waits_a_bounded_time_for_a_leader,
-        a_new_leader_shows_everything_that_was_acknowledged, a_call_at_an_old_leader_ends_soon_after_an_election,
-        leaders_are_spread_evenly, leaders_stay_when_balancing_is_off,
-        leaders_stay_while_that_of_another_slot_is_unknown, a_peer_that_answers_rarely_counts_as_up,
-        an_old_refusal_does_not_explain_why_a_peer_is_down, a_handover_is_no_outage,
-        a_majority_that_is_lost_in_a_handover_is_reported_at_once, a_handover_that_does_not_end_is_an_outage,
-        a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
+        a_call_without_a_replica_ends_soon_after_an_election, no_other_node_answers_a_refused_announcement,
+        a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,
+        a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
+        leaders_stay_when_balancing_is_off, leaders_stay_while_that_of_another_slot_is_unknown,
+        a_peer_that_answers_rarely_counts_as_up, an_old_refusal_does_not_explain_why_a_peer_is_down,
+        a_handover_is_no_outage, a_majority_that_is_lost_in_a_handover_is_reported_at_once,
+        a_handover_that_does_not_end_is_an_outage, a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
         a_command_succeeds_in_the_turn_in_which_the_leader_becomes_known);
 }
