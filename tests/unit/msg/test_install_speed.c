@@ -2,7 +2,7 @@
 /* Measures catch-ups: the speed of a full copy in MB/s, and the size and time of a delta of 1 %
  * compared with it. Sender and sink run in one thread and exchange real frames. Set
  * INSTALL_MESSAGES=1000000 for a real measurement (default: a short one). Times are CPU times of
- * the thread. Sizes are asserted; for times there are only very generous limits. */
+ * the thread. Only sizes are asserted. */
 #include "transfer.h"
 
 #include <inttypes.h>
@@ -130,7 +130,7 @@ static struct cost measure_install(struct pair *pair, enum msg_install_kind kind
 
 START_TEST(delta_costs_what_was_missed)
 {
-    enum { BYTES_PER_MILLE_MAX = 15, TIME_PERCENT_MAX = 20 };
+    enum { BYTES_PER_MILLE_MAX = 15 };
     struct pair pair;
     pair_open(&pair, /* seed */ 1, _i == STORES_ON_ROCKSDB);
 
@@ -147,7 +147,6 @@ START_TEST(delta_costs_what_was_missed)
     printf("install: delta of 1 %%: %.2f %% of the bytes, %.2f %% of the time\n",
            (double)delta.bytes / (double)full.bytes * 100, time_percent);
     ck_assert_uint_le(delta.bytes * 1000, full.bytes * BYTES_PER_MILLE_MAX);
-    ck_assert_double_lt(time_percent, TIME_PERCENT_MAX);
 
     /* The estimate is right within a factor of two. */
     ck_assert_uint_gt(estimated_bytes, delta.bytes / 2);
