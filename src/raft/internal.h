@@ -237,6 +237,7 @@ void read_free_arrays(struct raft *raft);
 /* ---- transfer.c ---------------------------------------------------------------------------------- */
 /* Sends TAKE_OVER if a transfer is running and its target has the whole log. */
 void transfer_advance(struct raft *raft);
+void transfer_note_progress(struct raft *raft, const struct progress *p); /* the peer's match has grown */
 /* Called on each tick of a leader. During a transfer, repeats TAKE_OVER once per heartbeat interval, and gives up
  * after an election timeout. Otherwise starts a transfer if this node leads only as a last resort. */
 void transfer_tick(struct raft *raft);

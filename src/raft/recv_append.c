@@ -398,6 +398,7 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
 
     if (match_grew) {
         replicate_advance_commit(raft);
+        transfer_note_progress(raft, p);
         transfer_advance(raft);
     }
 }

@@ -41,6 +41,14 @@ void transfer_advance(struct raft *raft)
     out_packet(raft, RAFT_TAKE_OVER, raft->transfer_to);
 }
 
+/* The last choice may be too slow to send its log within the timeout. If it then accepted new entries again, it would
+ * never hand over. So its timeout counts from the target's last progress. */
+void transfer_note_progress(struct raft *raft, const struct progress *p)
+{
+    if (raft->may_lead == RAFT_LEAD_LAST && raft->transfer_to == p->peer)
+        raft->transfer_elapsed = 0;
+}
+
 /* Returns the best target of a transfer, or 0 if there is none. That is the peer with the most entries among those that
  * may lead, have replied lately, are being sent entries normally, and have the log up to at least min_match. */
 static node_id find_heir(const struct raft *raft, raft_index min_match)
