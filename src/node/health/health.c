@@ -26,6 +26,8 @@ enum {
     OUTAGE_MS = 2000, /* one that takes this long is an outage, */
     OUTAGE_MEMORY_MS = 120000, /* and two outages within this time are a habit */
 
+    HOPELESS_MS = 8000, /* a disk batch has a few syncs, so even at a second each it takes less */
+
     WRITE_BYTES_PER_US = 50, /* a large write may take as long as this rate needs, and not count as a slow sync */
 
     PROBATION_FIRST_MS = 10000, /* a verdict outlasts its cause by this time, */
@@ -235,10 +237,11 @@ static enum fitness fitness_of(enum node_cause cause)
     return table[cause];
 }
 
-/* A node that is stopping, or whose disk hangs now, could not commit anything. */
+/* A node that is stopping, or whose disk has hung for long, could not commit anything. After a shorter hang the node is
+ * only slow, and leads if no voter is better. */
 static bool cannot_lead(const struct node *node)
 {
-    return node->has_begun_drain || node->health->hung_ms != 0;
+    return node->has_begun_drain || node->health->hung_ms > HOPELESS_MS;
 }
 
 static enum fitness own_fitness(const struct node *node)
