@@ -91,7 +91,7 @@ struct raft {
     raft_index awaited_index;
     uint32_t election_elapsed, election_timeout;
     uint32_t election_doublings; /* of a candidate's timeout, since the last leader (election_tick) */
-    uint32_t pinned_timeout; /* election timeout that a test has set; 0: random */
+    uint32_t pinned_timeout;     /* election timeout that a test has set; 0: random */
     uint32_t heartbeat_elapsed, installs_elapsed, check_elapsed;
 
     /* The number of the running election or pre-vote. Replies must repeat it. */
