@@ -206,7 +206,12 @@ enum step verb_member(struct world *world, const struct words *words)
      * second fault. */
     bool takes_away = change.what == NODE_MEMBER_REMOVE || change.what == NODE_MEMBER_CANCEL || change.replaces != 0;
     const struct members *table = world_table(world);
-    takes_away |= change.replica_count != 0 && table != NULL && change.replica_count < table->replica_count;
+    bool keeps_fewer = change.replica_count != 0 && table != NULL && change.replica_count < table->replica_count;
+    takes_away |= keeps_fewer;
+    /* So is a damaged block. With force=1, the scenario has given the cluster the time to notice it. */
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (keeps_fewer && world->machines[id].history->has_bad_block && words_number(words, "force", 0) == 0)
+            return STEP_NOTHING;
     if (change.what == NODE_MEMBER_CANCEL && table != NULL)
         change.revision = table->operation.revision;
     /* The cluster itself must refuse to return to a lost volume. */

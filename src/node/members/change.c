@@ -14,6 +14,7 @@
 
 #include "node/calls/calls.h"
 #include "node/health/alarm.h"
+#include "node/health/health.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 #include "wire/command.h"
@@ -623,14 +624,27 @@ static struct placement_down list_down_nodes(const struct node *node)
     return ret;
 }
 
+/* Lists the nodes that are down, or give up their leaderships: those are stopping, or have a fault such as a damaged
+ * table. */
+static struct placement_down list_unreliable_nodes(const struct node *node)
+{
+    struct placement_down ret = {0};
+    for (uint32_t i = 0; i < node->peers_count; i++) {
+        node_id id = node->peers[i].member.id;
+        if (!node_peer_is_up(node, id) || health_is_unwilling(node, id))
+            ret.ids[ret.count++] = id;
+    }
+    return ret;
+}
+
 /* Plans the replica sets of all slots in `next`, which must have an active member. If the number of replicas changes,
- * the plan prefers nodes that are up. Other plans ignore which nodes are down, so that they do not depend on which node
- * happens to be restarting. */
+ * the plan avoids unreliable nodes. Other plans do not, so that they do not depend on which node happens to be
+ * restarting. */
 static void place_slots(const struct node *node, struct members *next)
 {
     struct placement_down down = {0};
     if (next->replica_count != node->membership->table.replica_count)
-        down = list_down_nodes(node);
+        down = list_unreliable_nodes(node);
     bool is_placed = placement_plan_around(next, node->groups_count, &down);
     assert(is_placed);
 }
