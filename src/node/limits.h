@@ -17,7 +17,7 @@ enum {
     /* the disk thread */
     NODE_BATCH_SOFT_BYTES = 8 << 20, /* once the next disk batch writes this much, output of the cores must wait */
     NODE_LAZY_SYNC_MS = 1000,        /* a write that nothing waits for is synced after this time */
-    NODE_DISK_SLOW_MS = 1500,        /* if a batch takes longer, the node gives up all leaderships */
+    NODE_DISK_SLOW_MS = 1500,        /* if a batch takes longer, the disk hangs */
     NODE_DISK_CALM_MS = 10000,       /* the alarm slow_disk ends when no work has been late for this long */
     /* A follower with a full disk refuses new entries (space.c). If the slot then commits nothing for this long, the
      * majority evidently needs this follower, which then accepts entries again. */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Hands the leadership of a Raft group to another node, the target (thesis 3.10). The leader accepts no new entries,
  * waits until the target has the whole log, and sends TAKE_OVER, which makes the target start an election. The leader
- * gives up after an election timeout. If it must not lead any more (RAFT_LEAD_NO, quarantine, removal), it then steps
- * down. Otherwise it continues to lead. */
+ * gives up after an election timeout, which for the last choice counts from the target's last progress. If it must not
+ * lead any more (RAFT_LEAD_NO, quarantine, removal), it then steps down. Otherwise it continues to lead. */
 #include "raft/internal.h"
 
 void transfer_cancel(struct raft *raft)

@@ -110,6 +110,7 @@ static void put_health(struct buf *body, const struct frame_health *health)
     buf_put_u8(body, health->is_serving);
     buf_put_le16(body, health->syncs_ms);
     buf_put_le16(body, health->reads_ms);
+    buf_put_le16(body, health->waited_ms);
     buf_put_u8(body, health->links_count);
     for (uint8_t i = 0; i < health->links_count; i++) {
         buf_put_le16(body, health->links[i].to);
@@ -127,6 +128,7 @@ static bool read_health(struct reader *reader, struct frame_health *ret)
     ret->is_serving = reader_u8(reader) != 0;
     ret->syncs_ms = reader_le16(reader);
     ret->reads_ms = reader_le16(reader);
+    ret->waited_ms = reader_le16(reader);
     ret->links_count = reader_u8(reader);
     if (ret->links_count > FRAME_LINKS_MAX)
         return false;

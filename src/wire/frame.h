@@ -58,6 +58,7 @@ struct frame_health {
     uint8_t fitness;             /* how good a leader the sender would be; 0 is best */
     bool is_serving;             /* it is ready, and not slow */
     uint16_t syncs_ms, reads_ms; /* upper bounds for its disk */
+    uint16_t waited_ms;          /* for its disk, by work that has not ended yet */
     uint8_t links_count;
     struct frame_link {
         uint16_t to; /* a node id */

@@ -541,6 +541,7 @@ static enum step do_slow_reads(struct world *world, const struct words *words)
     if (words->words_count < 3 || !word_to_number(words->word[2], &ms) || ms > STALL_MAX_MS || n > UINT32_MAX)
         return STEP_UNKNOWN;
     machine_slow_reads(machine, ms, (uint32_t)n);
+    world->sim->has_slowed_reads = true;
     return STEP_OK;
 }
 

@@ -13,7 +13,7 @@ enum {
     WATCH_MS = 15000,
     QUICK_MS = 15,     /* the disks and links of healthy nodes take no time; a follower learns of a commit in 10 ms */
     TRUST_MS = 330000, /* the longest probation, and the time for which samples are kept */
-    FORGET_MS = 25000, /* that time alone */
+    FORGET_MS = 25000, /* that time alone. A node remembers its last read for longer, but not for TRUST_MS */
     BALANCE_MS = 10000,
 };
 
@@ -90,6 +90,7 @@ static bool can_spare_a_node(struct world *world)
 static void begin_sickness(struct world *world, struct sickness *sickness)
 {
     sickness->began_us = world->now_us;
+    world->sim->has_slowed_reads |= sickness->reads_ms != 0;
     for (node_id id = 1; id <= world->nodes; id++) {
         if (sickness->node != 0 && id != sickness->node)
             continue;
@@ -222,7 +223,8 @@ enum step verb_sick(struct world *world, const struct words *words)
     /* Begin with a cluster that has forgotten its earlier faults. */
     enum step step = world_converge(world, CONVERGE_TICKS);
     if (step == STEP_OK)
-        step = world_run(world, FORGET_MS) ? wait_trusted(world) : STEP_FAILED;
+        step =
+            world_run(world, world->sim->has_slowed_reads ? TRUST_MS : FORGET_MS) ? wait_trusted(world) : STEP_FAILED;
     if (step != STEP_OK)
         return step;
     bool are_members = (sickness.node == 0 || world_is_member(world, sickness.node)) &&

@@ -95,6 +95,7 @@ struct sim {
     bool has_wrong_stamps, has_wrong_ages;
     uint64_t trusted_ms;           /* the latest time at which things could expire, or which the operator has trusted */
     bool has_skewed_stamps;        /* the boot clock of a member has had the wrong speed */
+    bool has_slowed_reads;         /* some node has had slow reads */
     node_id audit_victim;          /* has lost a row, and no check has begun yet; 0: none */
     uint64_t changed_us, wiped_us; /* time of the last change of members, and of the last lost
                                     * disk */

@@ -1013,8 +1013,10 @@ static void draw_sickness(struct rng *rng, struct buf *line, const struct drawn 
     case 6:
         buf_printf(line, "sick %u to=%u pings=%u\n", node, other, ms);
         break;
-    default:
-        buf_printf(line, "sick all %s=%u\n", one_in(rng, 2) ? "syncs" : "pings", MIN(ms, 400u));
+    default: {
+        bool is_disk = one_in(rng, 2); /* a disk batch has several syncs, but the simulated one counts as one */
+        buf_printf(line, "sick all %s=%u\n", is_disk ? "syncs" : "pings", is_disk ? 3 * ms : MIN(ms, 400u));
+    }
     }
 }
 

@@ -630,11 +630,10 @@ void disk_watch(struct node *node)
     struct background_reads reads = background_tick_reads(node);
 
     /* The disk hangs while the running disk batch or a single read takes too long. */
-    uint64_t write_hung_ms = batch_age_ms > NODE_DISK_SLOW_MS ? batch_age_ms : 0;
     uint64_t read_hung_ms = reads.hung_ms > NODE_READ_HUNG_MS ? reads.hung_ms : 0;
     node->disk->is_read_hanging = read_hung_ms != 0;
 
-    update_alarm(node, write_hung_ms != 0, reads.oldest_ms > NODE_READ_LATE_MS);
-    if (health_note_hang(node, (uint32_t)MIN(MAX(write_hung_ms, read_hung_ms), UINT32_MAX)))
+    update_alarm(node, batch_age_ms > NODE_DISK_SLOW_MS, reads.oldest_ms > NODE_READ_LATE_MS);
+    if (health_note_wait(node, MAX(batch_age_ms, read_hung_ms)))
         disk_report(node);
 }

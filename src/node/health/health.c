@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "node/health/alarm.h"
 #include "node/health/verdict.h"
+#include "node/limits.h"
 #include "node/state/node_state.h"
 #include "sys/log.h"
 
@@ -27,6 +28,8 @@ enum {
     OUTAGE_MEMORY_MS = 120000, /* and two outages within this time are a habit */
 
     HOPELESS_MS = 8000, /* a disk batch has a few syncs, so even at a second each it takes less */
+
+    READ_MEMORY_S = 300, /* see forget_old_read */
 
     WRITE_BYTES_PER_US = 50, /* a large write may take as long as this rate needs, and not count as a slow sync */
 
@@ -53,6 +56,7 @@ struct disk_delays {
     struct samples window;
     uint64_t total_us, count; /* in this second */
     uint16_t latest_ms;       /* the sample of the last second that had any */
+    uint32_t idle_s;          /* since that second */
 };
 
 /* This node's pings to a peer. Times are those of world.boot_ms. */
@@ -74,7 +78,7 @@ struct health {
      * returning moves no leaders. It has no probation, because a healed cut must not outweigh a present fault. */
     uint32_t cut_links;
     struct samples cuts;
-    uint32_t hung_ms;
+    uint16_t waited_ms; /* see health_note_wait */
     bool is_ready;
     uint64_t pardons; /* how often an operator has cleared the alarm */
 
@@ -135,6 +139,7 @@ static void end_second(struct disk_delays *delays)
     if (delays->count > 0)
         delays->latest_ms = clamp_delay(delays->total_us / delays->count / 1000);
     window_add(&delays->window, delays->count > 0 ? delays->latest_ms : 0);
+    delays->idle_s = delays->count > 0 ? 0 : delays->idle_s + 1;
     delays->total_us = delays->count = 0;
 }
 
@@ -144,6 +149,14 @@ static struct frame_delay disk_bounds(const struct disk_delays *delays)
     struct frame_delay ret = window_bounds(&delays->window);
     ret.at_most_ms = MAX(ret.at_most_ms, delays->latest_ms);
     return ret;
+}
+
+/* The replicas of a slot sync together, so a node's last sync is recent when it matters. But a node whose rows are all
+ * cached may never read again, and its last read would excuse every slow peer. */
+static void forget_old_read(struct disk_delays *reads)
+{
+    if (reads->idle_s > READ_MEMORY_S)
+        reads->latest_ms = 0;
 }
 
 void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes)
@@ -237,11 +250,10 @@ static enum fitness fitness_of(enum node_cause cause)
     return table[cause];
 }
 
-/* A node that is stopping, or whose disk has hung for long, could not commit anything. After a shorter hang the node is
- * only slow, and leads if no voter is better. */
+/* A node that is stopping, or whose disk has hung for long, could not commit anything. */
 static bool cannot_lead(const struct node *node)
 {
-    return node->has_begun_drain || node->health->hung_ms > HOPELESS_MS;
+    return node->has_begun_drain || node->health->waited_ms > HOPELESS_MS;
 }
 
 static enum fitness own_fitness(const struct node *node)
@@ -267,6 +279,14 @@ bool health_is_well(const struct node *node, node_id id)
     if (id == node->options.id)
         return own_fitness(node) == FITNESS_WELL;
     return peer != NULL && fitness_of_peer(node, peer) == FITNESS_WELL;
+}
+
+bool health_is_unwilling(const struct node *node, node_id id)
+{
+    const struct peer *peer = node_find_peer(node, id);
+    if (id == node->options.id)
+        return own_fitness(node) == FITNESS_UNWILLING;
+    return peer != NULL && peer->is_unwilling;
 }
 
 static bool is_sending_install(const struct group *group)
@@ -342,6 +362,7 @@ void health_send(struct node *node, node_id to, struct frame_clock *clock)
     report->is_serving = health->is_ready && !node->has_begun_drain && !is_slow(node);
     report->syncs_ms = disk_bounds(&health->syncs).at_most_ms;
     report->reads_ms = disk_bounds(&health->reads).at_most_ms;
+    report->waited_ms = health->waited_ms;
 
     static_assert((int)FRAME_LINKS_MAX >= (int)NODE_MEMBERS_MAX, "a report has room for all peers");
     uint64_t now_ms = boot_now(node);
@@ -381,13 +402,18 @@ static bool calls_itself_slow(const struct frame_health *report)
     return report->fitness != FITNESS_UNWILLING && report->fitness % FITNESS_CUT == FITNESS_SLOW;
 }
 
+static bool is_hung(const struct health *health)
+{
+    return health->waited_ms > NODE_DISK_SLOW_MS;
+}
+
 static struct node_verdict judge(const struct node *node)
 {
     const struct health *health = node->health;
     const struct peer *self = node_find_peer(node, node->options.id);
     struct observations seen = {.self = node->options.id,
                                 .has_zone = self != NULL && self->zone[0] != '\0',
-                                .hung_ms = health->hung_ms,
+                                .hung_ms = is_hung(health) ? health->waited_ms : 0,
                                 .syncs = disk_bounds(&health->syncs),
                                 .reads = disk_bounds(&health->reads)};
 
@@ -474,7 +500,8 @@ static void pardon_if_cleared(struct node *node)
     if (!had_alarm || alarm_is_raised(node, NODE_ALARM_DEGRADED))
         return;
 
-    *health = (struct health){.hung_ms = health->hung_ms, .is_ready = health->is_ready, .pardons = health->pardons + 1};
+    *health =
+        (struct health){.waited_ms = health->waited_ms, .is_ready = health->is_ready, .pardons = health->pardons + 1};
 }
 
 /* Returns whether this node's fitness has changed. */
@@ -492,10 +519,12 @@ static bool renew_verdict(struct node *node)
     return has_changed;
 }
 
-bool health_note_hang(struct node *node, uint32_t hung_ms)
+bool health_note_wait(struct node *node, uint64_t waited_ms)
 {
-    bool has_changed = (hung_ms != 0) != (node->health->hung_ms != 0);
-    node->health->hung_ms = hung_ms;
+    bool was_hung = is_hung(node->health), could_not_lead = cannot_lead(node);
+    node->health->waited_ms = clamp_delay(waited_ms);
+
+    bool has_changed = is_hung(node->health) != was_hung || cannot_lead(node) != could_not_lead;
     if (has_changed)
         (void)renew_verdict(node);
     return has_changed;
@@ -507,6 +536,7 @@ bool health_each_second(struct node *node)
     store_take_file_reads(node->store, &health->reads.count, &health->reads.total_us);
     end_second(&health->syncs);
     end_second(&health->reads);
+    forget_old_read(&health->reads);
 
     /* The ping that this very turn has sent cannot have an answer yet. */
     uint64_t now_ms = boot_now(node);

@@ -13,8 +13,9 @@ void health_free(struct node *node);
 /* ---- observations ---------------------------------------------------------------------------- */
 /* Records that writing `bytes` to the Raft log took took_us, with the sync. */
 void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes);
-/* Records for how long a read or write has hung; 0: none hangs. Returns whether health_may_lead may have changed. */
-bool health_note_hang(struct node *node, uint32_t hung_ms);
+/* Records the age of the running disk batch, or of a read that hangs; 0: there is neither. Returns whether
+ * health_may_lead may have changed. */
+bool health_note_wait(struct node *node, uint64_t waited_ms);
 /* Records whether this node is ready, apart from the verdict. */
 void health_note_ready(struct node *node, bool is_ready);
 
@@ -31,6 +32,8 @@ bool health_each_second(struct node *node);
 enum raft_may_lead health_may_lead(const struct group *group);
 /* Returns whether the member, which may be this node, is well and willing to lead. */
 bool health_is_well(const struct node *node, node_id id);
+/* Returns whether the member, which may be this node, gives up all its leaderships, however its peers are. */
+bool health_is_unwilling(const struct node *node, node_id id);
 /* Returns the verdict in force. It outlasts its cause, because trust returns slowly. */
 struct node_verdict health_verdict(const struct node *node);
 

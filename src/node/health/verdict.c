@@ -75,21 +75,31 @@ static struct cost cost_of_peer(const struct observations *seen, const struct fr
     return (struct cost){report->syncs_ms, report->reads_ms, time_to_majority(seen, pings_ms, report->links_count)};
 }
 
-/* Finds the cost within which a majority of the cluster stays, without this node. Only a minority can be much slower
- * than that. If the peers that answer are a majority only with this node, it is the cost of the slowest, so that the
- * loss of a node does not cure another. Returns false if they are fewer, or if one node is no minority. */
+/* Returns the rank of the peer with which this node compares itself, among the `count` that answer; 1 is the fastest.
+ * That peer completes a majority of the cluster without this node, so only a minority can be much slower. If the peers
+ * are a majority only with this node, it is the slowest, so that the loss of a node does not cure another. Returns 0 if
+ * they are fewer, or if one node is no minority. */
+static uint32_t rank_to_compare(const struct observations *seen, uint32_t count)
+{
+    uint32_t majority = (seen->peers_count + 1) / 2 + 1;
+    if (count + 1 < majority || seen->peers_count < 2)
+        return 0;
+    return MIN(count, majority);
+}
+
 static bool find_majority_cost(const struct observations *seen, struct cost *ret)
 {
     struct cost costs[NODE_MEMBERS_MAX];
-    uint32_t count = 0, majority = (seen->peers_count + 1) / 2 + 1;
+    uint32_t count = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++)
         if (seen->peers[i].report != NULL)
             costs[count++] = cost_of_peer(seen, seen->peers[i].report);
-    if (count + 1 < majority || seen->peers_count < 2)
+    uint32_t rank = rank_to_compare(seen, count);
+    if (rank == 0)
         return false;
 
     qsort(costs, count, sizeof(*costs), compare_costs);
-    *ret = costs[MIN(count, majority) - 1];
+    *ret = costs[rank - 1];
     return true;
 }
 
@@ -141,6 +151,25 @@ static struct node_verdict judge_speed(const struct observations *seen)
     return (struct node_verdict){.cause = NODE_WELL};
 }
 
+/* A disk that hangs gives no sample, so the wait itself is compared with the syncs and waits of the peers. Only the
+ * part of it counts that is older than their reports: their disks may have begun to hang at the same moment. */
+static bool hangs_alone(const struct observations *seen)
+{
+    uint16_t waits_ms[NODE_MEMBERS_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < seen->peers_count; i++) {
+        const struct frame_health *report = seen->peers[i].report;
+        if (report != NULL)
+            waits_ms[count++] = MAX(report->syncs_ms, report->waited_ms);
+    }
+    uint32_t rank = rank_to_compare(seen, count);
+    if (rank == 0 || seen->hung_ms <= VERDICT_REPORT_AGE_MS)
+        return false;
+
+    qsort(waits_ms, count, sizeof(*waits_ms), compare_durations);
+    return is_much_longer(seen->hung_ms - VERDICT_REPORT_AGE_MS, waits_ms[rank - 1]);
+}
+
 /* ---- a bad link ------------------------------------------------------------------------------- */
 
 /* Judges the link to `peer`. It is bad if the way over a third node is much shorter. That node then reaches both ends,
@@ -181,7 +210,7 @@ static bool is_fast_or_far(const struct node_verdict *verdict)
 struct node_verdict verdict_of(const struct observations *seen)
 {
     struct node_verdict ret = judge_speed(seen);
-    if (seen->hung_ms != 0 && is_fast_or_far(&ret))
+    if (is_fast_or_far(&ret) && hangs_alone(seen))
         ret = (struct node_verdict){.cause = NODE_HUNG_DISK, .own_ms = seen->hung_ms};
 
     uint32_t cut_links = 0;

@@ -8,8 +8,9 @@
 #include "wire/frame.h"
 
 enum {
-    VERDICT_FACTOR = 3,     /* a delay is slow if it is more than this many times as long as another, */
-    VERDICT_MARGIN_MS = 20, /* and longer by more than this */
+    VERDICT_FACTOR = 3,           /* a delay is slow if it is more than this many times as long as another, */
+    VERDICT_MARGIN_MS = 20,       /* and longer by more than this */
+    VERDICT_REPORT_AGE_MS = 1000, /* the report of a peer that answers is normally no older */
 };
 
 struct observed_peer {
