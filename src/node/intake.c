@@ -39,6 +39,10 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     if (!members_accept(group, packet))
         return; /* as if the packet were lost */
 
+    /* A node that is ending waits for its disk, which new entries would keep busy for ever. */
+    if (packet->entries_count > 0 && node->is_ending)
+        return;
+
     /* Received payloads stay in memory until the disk can take them; kept_bytes is their sum. Each leader limits
      * what it sends for its own slot, but many slots together could exhaust the memory. So drop packets with entries
      * while the sum is too high. The leader sends them again. */
@@ -97,7 +101,8 @@ static enum err receive_install(struct node *node, node_id from, struct bytes bo
     if (chunk.slot >= node->groups_count)
         return why_set(why, ERR_BAD_FORMAT, "there is no slot %u", chunk.slot);
 
-    catchup_receive(node, from, &chunk, /* encoded chunk */ body);
+    if (!node->is_ending) /* as for entries, in node_receive */
+        catchup_receive(node, from, &chunk, /* encoded chunk */ body);
     return OK;
 }
 

@@ -234,7 +234,7 @@ bool node_is_drained(const struct node *node)
         return false;
 
     bool has_open_calls = calls_next_deadline_ms(node) != UINT64_MAX; /* every call has a deadline */
-    if (has_open_calls || !list_is_empty(&node->dirty) || !node_is_idle(node))
+    if (has_open_calls || !list_is_empty(&node->dirty))
         return false;
 
     /* Stay until the transfers of leadership have ended. Otherwise these slots would need an election. */

@@ -301,12 +301,27 @@ static bool is_drained(void *arg)
     return node_is_drained(machine->node);
 }
 
+static bool is_idle(void *arg)
+{
+    const struct machine *machine = arg;
+    return node_is_failed(machine->node) || node_is_idle(machine->node);
+}
+
+static bool end_node(struct world *world, node_id id)
+{
+    struct machine *machine = &world->machines[id];
+    node_drain(machine->node);
+    if (!world_run_until(world, DRAIN_MS, is_drained, machine))
+        return false;
+
+    node_end_calls(machine->node);
+    return world_run_until(world, DRAIN_MS, is_idle, machine);
+}
+
 void world_stop(struct world *world, node_id id)
 {
-    node_drain(world_node(world, id));
     struct machine *machine = &world->machines[id];
-    if (world_run_until(world, DRAIN_MS, is_drained, machine) &&
-        store_flush(machine->store, NULL) != OK) /* as lethed does at a clean stop */
+    if (end_node(world, id) && store_flush(machine->store, NULL) != OK) /* as lethed does at a clean stop */
         world_note(world, "node %llu cannot write its rows", LLU(id));
     world_crash(world, id, MEMDISK_KEEP_ALL);
 }

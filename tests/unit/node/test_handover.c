@@ -235,6 +235,34 @@ START_TEST(calls_succeed_while_the_leader_drains)
 }
 END_TEST
 
+START_TEST(a_node_with_a_slow_disk_stops_beside_writes)
+{
+    struct world *world = world_of(3, 1, false);
+    node_id leader = elected(world), slow = node_after(leader, 3);
+    struct node *node = world_node(world, slow);
+    world->machines[slow].slow_ms = 200;
+
+    /* The steps of a stop, each after 2 seconds of writes. */
+    bool has_stopped = false;
+    for (int i = 0; i < 150; i++) {
+        struct test_call send;
+        ck_assert_int_eq(test_call_command(world, leader, &send, 0, test_append("c", "x", NULL), 5000), OK);
+        expect_ok(world, &send, 1000);
+        world_run(world, 40);
+
+        if (i == 50)
+            node_drain(node);
+        if (i == 100) {
+            ck_assert(node_is_drained(node));
+            node_end_calls(node);
+        }
+        has_stopped |= i >= 100 && node_is_idle(node);
+    }
+    ck_assert(has_stopped);
+    world_free(world);
+}
+END_TEST
+
 /* Makes four nodes. Sets the slot of the channel "c", and the node that has no replica of it. */
 static struct world *world_with_outsider(slot_id *ret_slot, node_id *ret_outsider)
 {
@@ -936,7 +964,7 @@ Suite *suite_handover(void)
         an_abandoned_call_does_not_start_again, an_abandoned_call_does_not_follow_a_refusal,
         calls_succeed_during_a_transfer, a_command_succeeds_in_the_turn_in_which_the_leader_steps_down,
         a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,
-        a_node_without_a_replica_does_not_ask_a_leader_that_has_stopped,
+        a_node_with_a_slow_disk_stops_beside_writes, a_node_without_a_replica_does_not_ask_a_leader_that_has_stopped,
         a_call_without_a_replica_ends_soon_after_an_election, no_other_node_answers_a_refused_announcement,
         a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,
         a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
