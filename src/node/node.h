@@ -421,6 +421,7 @@ enum node_cause {
     NODE_SLOW_SYNCS,
     NODE_SLOW_READS,
     NODE_SLOW_PINGS, /* its network or its processor is slow, or it freezes repeatedly */
+    NODE_PAUSES,     /* its loop often stands still, too briefly for the pings to show it */
     NODE_HUNG_DISK,
     NODE_SLOW_LINK,
     NODE_CUT_LINK,

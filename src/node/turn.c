@@ -101,6 +101,7 @@ static void run_due_ticks(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++)
         node->backlog_bytes += raft_backlog_bytes(node->groups[i].raft);
 
+    health_tick(node);
     disk_watch(node);
     flush_tick(node);
     calls_tick(node);

@@ -111,6 +111,7 @@ static void put_health(struct buf *body, const struct frame_health *health)
     buf_put_le16(body, health->syncs_ms);
     buf_put_le16(body, health->reads_ms);
     buf_put_le16(body, health->waited_ms);
+    buf_put_le16(body, health->pauses_ms);
     buf_put_u8(body, health->links_count);
     for (uint8_t i = 0; i < health->links_count; i++) {
         buf_put_le16(body, health->links[i].to);
@@ -129,6 +130,7 @@ static bool read_health(struct reader *reader, struct frame_health *ret)
     ret->syncs_ms = reader_le16(reader);
     ret->reads_ms = reader_le16(reader);
     ret->waited_ms = reader_le16(reader);
+    ret->pauses_ms = reader_le16(reader);
     ret->links_count = reader_u8(reader);
     if (ret->links_count > FRAME_LINKS_MAX)
         return false;

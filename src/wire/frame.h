@@ -59,6 +59,7 @@ struct frame_health {
     bool is_serving;             /* it is ready, and not slow */
     uint16_t syncs_ms, reads_ms; /* upper bounds for its disk */
     uint16_t waited_ms;          /* for its disk, by work that has not ended yet */
+    uint16_t pauses_ms;          /* upper bound of the time in a second for which its loop stands still */
     uint8_t links_count;
     struct frame_link {
         uint16_t to; /* a node id */

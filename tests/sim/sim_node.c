@@ -1001,8 +1001,9 @@ static void draw_sickness(struct rng *rng, struct buf *line, const struct drawn 
     case 2:
         buf_printf(line, "sick %u pings=%u\n", node, ms);
         break;
-    case 3: /* it runs a tenth of the time */
-        buf_printf(line, "sick %u freeze=450 every=500\n", node);
+    case 3: /* it runs a tenth of the time, or more */
+        buf_printf(line, "sick %u freeze=450 every=%u\n", node,
+                   one_in(rng, 2) ? 500 : 50 * (unsigned)rng_between(rng, 10, 80));
         break;
     case 4:
         buf_printf(line, "sick %u freeze=%u every=12000\n", node, (unsigned)rng_between(rng, 4, 8) * 1000);

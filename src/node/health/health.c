@@ -29,6 +29,10 @@ enum {
 
     HOPELESS_MS = 8000, /* a disk batch has a few syncs, so even at a second each it takes less */
 
+    PAUSE_MS = 50, /* a tick that is later than this has met a pause */
+
+    TRANSFER_SYNC_MS = 250, /* a transfer of leadership may need six syncs in a row, and times out after 1.5 s */
+
     READ_MEMORY_S = 300, /* see forget_old_read */
 
     WRITE_BYTES_PER_US = 50, /* a large write may take as long as this rate needs, and not count as a slow sync */
@@ -73,6 +77,9 @@ struct link {
 
 struct health {
     struct disk_delays syncs, reads;
+    struct samples pauses; /* of the loop; each sample is their sum in a second */
+    uint64_t paused_ms;    /* that sum in this second */
+    uint64_t tick_ms;      /* when the last tick ran; 0: none has */
     struct link links[NODE_MEMBERS_MAX];
     /* How many links are cut now, and were in each recent second. The highest number counts, so that a cut which keeps
      * returning moves no leaders. It has no probation, because a healed cut must not outweigh a present fault. */
@@ -165,6 +172,15 @@ void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes)
     node->health->syncs.count++;
 }
 
+void health_tick(struct node *node)
+{
+    struct health *health = node->health;
+    uint64_t due_ms = health->tick_ms + node->options.tick_ms;
+    if (health->tick_ms != 0 && node->now_ms > due_ms + PAUSE_MS)
+        health->paused_ms += node->now_ms - due_ms;
+    health->tick_ms = node->now_ms;
+}
+
 void health_note_ready(struct node *node, bool is_ready)
 {
     node->health->is_ready = is_ready;
@@ -245,7 +261,7 @@ static enum fitness fitness_of(enum node_cause cause)
     static const enum fitness table[NODE_CAUSES] = {
         [NODE_WELL] = FITNESS_WELL,          [NODE_FAR] = FITNESS_FAR,           [NODE_SLOW_SYNCS] = FITNESS_SLOW,
         [NODE_SLOW_READS] = FITNESS_SLOW,    [NODE_SLOW_PINGS] = FITNESS_SLOW,   [NODE_HUNG_DISK] = FITNESS_SLOW,
-        [NODE_SLOW_LINK] = FITNESS_BAD_LINK, [NODE_CUT_LINK] = FITNESS_BAD_LINK,
+        [NODE_SLOW_LINK] = FITNESS_BAD_LINK, [NODE_CUT_LINK] = FITNESS_BAD_LINK, [NODE_PAUSES] = FITNESS_SLOW,
     };
     return table[cause];
 }
@@ -279,6 +295,15 @@ bool health_is_well(const struct node *node, node_id id)
     if (id == node->options.id)
         return own_fitness(node) == FITNESS_WELL;
     return peer != NULL && fitness_of_peer(node, peer) == FITNESS_WELL;
+}
+
+bool health_can_transfer(const struct node *node, const struct peer *peer)
+{
+    /* Without writes, the last syncs may be long past, and a failed transfer delays no one. */
+    const struct disk_delays *syncs = &node->health->syncs;
+    if (syncs->idle_s >= WINDOW)
+        return true;
+    return MAX(disk_bounds(syncs).at_most_ms, link_to(node, peer->member.id)->report.syncs_ms) <= TRANSFER_SYNC_MS;
 }
 
 bool health_is_unwilling(const struct node *node, node_id id)
@@ -363,6 +388,7 @@ void health_send(struct node *node, node_id to, struct frame_clock *clock)
     report->syncs_ms = disk_bounds(&health->syncs).at_most_ms;
     report->reads_ms = disk_bounds(&health->reads).at_most_ms;
     report->waited_ms = health->waited_ms;
+    report->pauses_ms = window_bounds(&health->pauses).at_most_ms;
 
     static_assert((int)FRAME_LINKS_MAX >= (int)NODE_MEMBERS_MAX, "a report has room for all peers");
     uint64_t now_ms = boot_now(node);
@@ -415,7 +441,8 @@ static struct node_verdict judge(const struct node *node)
                                 .has_zone = self != NULL && self->zone[0] != '\0',
                                 .hung_ms = is_hung(health) ? health->waited_ms : 0,
                                 .syncs = disk_bounds(&health->syncs),
-                                .reads = disk_bounds(&health->reads)};
+                                .reads = disk_bounds(&health->reads),
+                                .pauses = window_bounds(&health->pauses)};
 
     uint64_t now_ms = boot_now(node);
     for (uint32_t i = 0; i < node->peers_count; i++) {
@@ -537,6 +564,8 @@ bool health_each_second(struct node *node)
     end_second(&health->syncs);
     end_second(&health->reads);
     forget_old_read(&health->reads);
+    window_add(&health->pauses, clamp_delay(health->paused_ms));
+    health->paused_ms = 0;
 
     /* The ping that this very turn has sent cannot have an answer yet. */
     uint64_t now_ms = boot_now(node);

@@ -5,6 +5,7 @@
 #define NODE_HEALTH_H
 
 #include "node/state/group.h"
+#include "node/state/peers.h"
 #include "wire/frame.h"
 
 void health_new(struct node *node);
@@ -16,6 +17,8 @@ void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes);
 /* Records the age of the running disk batch, or of a read that hangs; 0: there is neither. Returns whether
  * health_may_lead may have changed. */
 bool health_note_wait(struct node *node, uint64_t waited_ms);
+/* Call at each tick. It records whether the tick is late. */
+void health_tick(struct node *node);
 /* Records whether this node is ready, apart from the verdict. */
 void health_note_ready(struct node *node, bool is_ready);
 
@@ -32,6 +35,8 @@ bool health_each_second(struct node *node);
 enum raft_may_lead health_may_lead(const struct group *group);
 /* Returns whether the member, which may be this node, is well and willing to lead. */
 bool health_is_well(const struct node *node, node_id id);
+/* Returns whether this node and the peer sync fast enough to end a transfer of leadership in time. */
+bool health_can_transfer(const struct node *node, const struct peer *peer);
 /* Returns whether the member, which may be this node, gives up all its leaderships, however its peers are. */
 bool health_is_unwilling(const struct node *node, node_id id);
 /* Returns the verdict in force. It outlasts its cause, because trust returns slowly. */

@@ -55,7 +55,7 @@ static struct frame_link link_in(const struct frame_health *report, node_id id)
 
 /* ---- a slow node ------------------------------------------------------------------------------ */
 
-/* Returns the least that this node costs. A node that stutters cannot time itself, so the pings are its peers'. */
+/* Returns the least that this node costs. A node cannot time the pings that wait for it, so they are its peers'. */
 static struct cost own_cost(const struct observations *seen)
 {
     uint16_t pings_ms[NODE_MEMBERS_MAX];
@@ -64,43 +64,6 @@ static struct cost own_cost(const struct observations *seen)
         if (seen->peers[i].report != NULL)
             pings_ms[count++] = link_in(seen->peers[i].report, seen->self).pings.at_least_ms;
     return (struct cost){seen->syncs.at_least_ms, seen->reads.at_least_ms, time_to_majority(seen, pings_ms, count)};
-}
-
-/* Returns the most that the sender of `report` costs. */
-static struct cost cost_of_peer(const struct observations *seen, const struct frame_health *report)
-{
-    uint16_t pings_ms[ARRAY_LEN(report->links)];
-    for (uint32_t i = 0; i < report->links_count; i++)
-        pings_ms[i] = report->links[i].pings.at_most_ms;
-    return (struct cost){report->syncs_ms, report->reads_ms, time_to_majority(seen, pings_ms, report->links_count)};
-}
-
-/* Returns the rank of the peer with which this node compares itself, among the `count` that answer; 1 is the fastest.
- * That peer completes a majority of the cluster without this node, so only a minority can be much slower. If the peers
- * are a majority only with this node, it is the slowest, so that the loss of a node does not cure another. Returns 0 if
- * they are fewer, or if one node is no minority. */
-static uint32_t rank_to_compare(const struct observations *seen, uint32_t count)
-{
-    uint32_t majority = (seen->peers_count + 1) / 2 + 1;
-    if (count + 1 < majority || seen->peers_count < 2)
-        return 0;
-    return MIN(count, majority);
-}
-
-static bool find_majority_cost(const struct observations *seen, struct cost *ret)
-{
-    struct cost costs[NODE_MEMBERS_MAX];
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < seen->peers_count; i++)
-        if (seen->peers[i].report != NULL)
-            costs[count++] = cost_of_peer(seen, seen->peers[i].report);
-    uint32_t rank = rank_to_compare(seen, count);
-    if (rank == 0)
-        return false;
-
-    qsort(costs, count, sizeof(*costs), compare_costs);
-    *ret = costs[rank - 1];
-    return true;
 }
 
 /* Returns the part of the pings that this node's place explains: the time in which it has reached a majority at best.
@@ -115,6 +78,61 @@ static uint32_t distance_of(const struct observations *seen)
             distances_ms[i] = MIN(distances_ms[i], link_in(peer->report, seen->self).distance_ms);
     }
     return seen->has_zone ? time_to_majority(seen, distances_ms, seen->peers_count) : 0;
+}
+
+/* Returns the most that the sender of `report` costs. */
+static struct cost cost_of_peer(const struct observations *seen, const struct frame_health *report)
+{
+    uint16_t pings_ms[ARRAY_LEN(report->links)];
+    for (uint32_t i = 0; i < report->links_count; i++)
+        pings_ms[i] = report->links[i].pings.at_most_ms;
+    return (struct cost){report->syncs_ms, report->reads_ms, time_to_majority(seen, pings_ms, report->links_count)};
+}
+
+/* Returns the most that the sender of `report` would cost if it were in this node's place. So the distance of a far
+ * node is no fault of its own, and excuses no fault of another. */
+static struct cost cost_in_own_place(const struct observations *seen, const struct frame_health *report)
+{
+    struct cost ret = cost_of_peer(seen, report);
+    uint16_t distances_ms[ARRAY_LEN(report->links)];
+    for (uint32_t i = 0; i < report->links_count; i++)
+        distances_ms[i] = report->links[i].distance_ms;
+
+    uint32_t distance_ms = time_to_majority(seen, distances_ms, report->links_count);
+    if (seen->has_zone && ret.pings_ms != FRAME_DELAY_MAX_MS)
+        ret.pings_ms = ret.pings_ms - MIN(ret.pings_ms, distance_ms) + distance_of(seen);
+    return ret;
+}
+
+/* Returns the rank of the peer with which this node compares itself, among the `count` that answer; 1 is the fastest.
+ * That peer completes a majority of the cluster without this node, so only a minority can be much slower. If the peers
+ * are a majority only with this node, it is the slowest, so that the loss of a node does not cure another. Returns 0 if
+ * they are fewer, or if one node is no minority. */
+static uint32_t rank_to_compare(const struct observations *seen, uint32_t count)
+{
+    uint32_t majority = (seen->peers_count + 1) / 2 + 1;
+    if (count + 1 < majority || seen->peers_count < 2)
+        return 0;
+    return MIN(count, majority);
+}
+
+typedef struct cost peer_cost(const struct observations *seen, const struct frame_health *report);
+
+/* Finds the cost within which a majority of the cluster stays. Returns false if that is not known. */
+static bool find_majority_cost(const struct observations *seen, peer_cost *cost_of, struct cost *ret)
+{
+    struct cost costs[NODE_MEMBERS_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < seen->peers_count; i++)
+        if (seen->peers[i].report != NULL)
+            costs[count++] = cost_of(seen, seen->peers[i].report);
+    uint32_t rank = rank_to_compare(seen, count);
+    if (rank == 0)
+        return false;
+
+    qsort(costs, count, sizeof(*costs), compare_costs);
+    *ret = costs[rank - 1];
+    return true;
 }
 
 static int64_t excess_of(const struct node_verdict *verdict)
@@ -140,34 +158,55 @@ static struct node_verdict blame(struct cost own, struct cost others)
 static struct node_verdict judge_speed(const struct observations *seen)
 {
     struct cost others;
-    if (!find_majority_cost(seen, &others))
+    if (!find_majority_cost(seen, cost_in_own_place, &others))
         return (struct node_verdict){.cause = NODE_WELL};
 
     struct cost own = own_cost(seen);
-    if (is_much_longer(total_of(own), total_of(others) + distance_of(seen)))
-        return blame(own, others);
     if (is_much_longer(total_of(own), total_of(others)))
+        return blame(own, others);
+    if (find_majority_cost(seen, cost_of_peer, &others) && is_much_longer(total_of(own), total_of(others)))
         return (struct node_verdict){.cause = NODE_FAR, .own_ms = own.pings_ms, .others_ms = others.pings_ms};
     return (struct node_verdict){.cause = NODE_WELL};
 }
 
-/* A disk that hangs gives no sample, so the wait itself is compared with the syncs and waits of the peers. Only the
- * part of it counts that is older than their reports: their disks may have begun to hang at the same moment. */
-static bool hangs_alone(const struct observations *seen)
-{
-    uint16_t waits_ms[NODE_MEMBERS_MAX];
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < seen->peers_count; i++) {
-        const struct frame_health *report = seen->peers[i].report;
-        if (report != NULL)
-            waits_ms[count++] = MAX(report->syncs_ms, report->waited_ms);
-    }
-    uint32_t rank = rank_to_compare(seen, count);
-    if (rank == 0 || seen->hung_ms <= VERDICT_REPORT_AGE_MS)
-        return false;
+/* ---- a node that stands still ----------------------------------------------------------------- */
 
-    qsort(waits_ms, count, sizeof(*waits_ms), compare_durations);
-    return is_much_longer(seen->hung_ms - VERDICT_REPORT_AGE_MS, waits_ms[rank - 1]);
+/* Returns the delay within which a majority of the cluster stays, or FRAME_DELAY_MAX_MS if that is not known. */
+static uint16_t majority_delay(const struct observations *seen, uint16_t (*delay_of)(const struct frame_health *report))
+{
+    uint16_t delays_ms[NODE_MEMBERS_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < seen->peers_count; i++)
+        if (seen->peers[i].report != NULL)
+            delays_ms[count++] = delay_of(seen->peers[i].report);
+
+    uint32_t rank = rank_to_compare(seen, count);
+    qsort(delays_ms, count, sizeof(*delays_ms), compare_durations);
+    return rank == 0 ? FRAME_DELAY_MAX_MS : delays_ms[rank - 1];
+}
+
+static uint16_t disk_wait_of(const struct frame_health *report)
+{
+    return MAX(report->syncs_ms, report->waited_ms);
+}
+
+static uint16_t pauses_of(const struct frame_health *report)
+{
+    return report->pauses_ms;
+}
+
+/* Judges the delays that the costs miss. A disk that hangs gives no sample, and few pings meet a short pause. */
+static struct node_verdict judge_stalls(const struct observations *seen)
+{
+    /* The disks of the peers may have begun to hang too, since their last reports. */
+    uint32_t hung_ms = seen->hung_ms - MIN(seen->hung_ms, (uint32_t)VERDICT_REPORT_AGE_MS);
+    if (is_much_longer(hung_ms, majority_delay(seen, disk_wait_of)))
+        return (struct node_verdict){.cause = NODE_HUNG_DISK, .own_ms = seen->hung_ms};
+
+    uint32_t own_ms = seen->pauses.at_least_ms, others_ms = majority_delay(seen, pauses_of);
+    if (own_ms >= VERDICT_PAUSES_MS && is_much_longer(own_ms, others_ms))
+        return (struct node_verdict){.cause = NODE_PAUSES, .own_ms = own_ms, .others_ms = others_ms};
+    return (struct node_verdict){.cause = NODE_WELL};
 }
 
 /* ---- a bad link ------------------------------------------------------------------------------- */
@@ -210,8 +249,9 @@ static bool is_fast_or_far(const struct node_verdict *verdict)
 struct node_verdict verdict_of(const struct observations *seen)
 {
     struct node_verdict ret = judge_speed(seen);
-    if (is_fast_or_far(&ret) && hangs_alone(seen))
-        ret = (struct node_verdict){.cause = NODE_HUNG_DISK, .own_ms = seen->hung_ms};
+    struct node_verdict stall = judge_stalls(seen);
+    if (stall.cause != NODE_WELL && is_fast_or_far(&ret))
+        ret = stall;
 
     uint32_t cut_links = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
@@ -240,6 +280,9 @@ void verdict_describe(const struct node_verdict *verdict, char *ret_text, size_t
     case NODE_FAR:
         (void)snprintf(ret_text, size, "pings take %u ms, %u ms between the others", own_ms, others_ms);
         break;
+    case NODE_PAUSES:
+        (void)snprintf(ret_text, size, "pauses take %u ms of a second, %u ms on the others", own_ms, others_ms);
+        break;
     case NODE_HUNG_DISK:
         (void)snprintf(ret_text, size, "the disk has not answered for %u ms", own_ms);
         break;
@@ -263,7 +306,7 @@ const char *node_cause_slug(enum node_cause cause)
     static const char *const slugs[NODE_CAUSES] = {
         [NODE_WELL] = "none",           [NODE_FAR] = "distance",      [NODE_SLOW_SYNCS] = "syncs",
         [NODE_SLOW_READS] = "reads",    [NODE_SLOW_PINGS] = "pings",  [NODE_HUNG_DISK] = "hung_disk",
-        [NODE_SLOW_LINK] = "slow_link", [NODE_CUT_LINK] = "cut_link",
+        [NODE_SLOW_LINK] = "slow_link", [NODE_CUT_LINK] = "cut_link", [NODE_PAUSES] = "pauses",
     };
     assert(cause < NODE_CAUSES);
     return slugs[cause];

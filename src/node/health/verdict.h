@@ -10,6 +10,7 @@
 enum {
     VERDICT_FACTOR = 3,           /* a delay is slow if it is more than this many times as long as another, */
     VERDICT_MARGIN_MS = 20,       /* and longer by more than this */
+    VERDICT_PAUSES_MS = 150,      /* shorter pauses in a second delay too few requests to matter */
     VERDICT_REPORT_AGE_MS = 1000, /* the report of a peer that answers is normally no older */
 };
 
@@ -26,7 +27,7 @@ struct observations {
     node_id self;
     bool has_zone;    /* the operator has said where this node is, so it may be far from the others on purpose */
     uint32_t hung_ms; /* for how long a read or write has hung; 0: none hangs */
-    struct frame_delay syncs, reads;
+    struct frame_delay syncs, reads, pauses;
     struct observed_peer peers[NODE_MEMBERS_MAX]; /* all other members, also those that are down */
     uint32_t peers_count;
 };

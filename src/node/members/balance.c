@@ -185,6 +185,10 @@ static uint32_t capacity_of(const struct node *node, const struct peer *peer)
     if (!is_steadily_up(node, peer) || !health_is_well(node, peer->member.id) || !is_backoff_over(node, notes))
         return 0;
 
+    /* A transfer that ends too late leaves the slot without a leader, which is worse than an uneven spread. */
+    if (!health_can_transfer(node, peer))
+        return 0;
+
     /* If the last transfer to the peer has failed, it gets one slot as a trial. Otherwise there is no limit. */
     return notes->transfer_backoff_ms != 0 ? 1 : UINT32_MAX;
 }

@@ -12,6 +12,8 @@ enum { NODES_MAX = 9 };
 struct measured {
     uint32_t count;
     uint16_t syncs_ms[NODES_MAX + 1], pings_ms[NODES_MAX + 1][NODES_MAX + 1];
+    uint16_t pauses_ms[NODES_MAX + 1];
+    bool has_zones; /* and the pings have never been shorter */
     bool is_down[NODES_MAX + 1], is_slow[NODES_MAX + 1];
 };
 
@@ -21,21 +23,31 @@ static struct frame_delay ping_of(const struct measured *measured, node_id from,
     return (struct frame_delay){ms, ms};
 }
 
+static uint16_t distance_between(const struct measured *measured, node_id from, node_id to)
+{
+    return measured->has_zones ? ping_of(measured, from, to).at_least_ms : 0;
+}
+
 static struct node_verdict verdict_at(const struct measured *measured, node_id self)
 {
     struct frame_health reports[NODES_MAX + 1] = {0};
-    struct observations seen = {.self = self, .syncs = {measured->syncs_ms[self], measured->syncs_ms[self]}};
+    struct observations seen = {.self = self,
+                                .syncs = {measured->syncs_ms[self], measured->syncs_ms[self]},
+                                .pauses = {measured->pauses_ms[self], measured->pauses_ms[self]},
+                                .has_zone = measured->has_zones};
     for (node_id id = 1; id <= measured->count; id++) {
         reports[id].syncs_ms = measured->syncs_ms[id];
+        reports[id].pauses_ms = measured->pauses_ms[id];
         for (node_id to = 1; to <= measured->count; to++)
             if (to != id)
-                reports[id].links[reports[id].links_count++] = (struct frame_link){to, ping_of(measured, id, to), 0};
+                reports[id].links[reports[id].links_count++] =
+                    (struct frame_link){to, ping_of(measured, id, to), distance_between(measured, id, to)};
 
         struct frame_delay pings = ping_of(measured, self, id);
         bool answers = pings.at_least_ms != FRAME_DELAY_MAX_MS;
         if (id != self)
-            seen.peers[seen.peers_count++] =
-                (struct observed_peer){id, pings, 0, measured->is_slow[id], answers ? &reports[id] : NULL};
+            seen.peers[seen.peers_count++] = (struct observed_peer){
+                id, pings, distance_between(measured, self, id), measured->is_slow[id], answers ? &reports[id] : NULL};
     }
     return verdict_of(&seen);
 }
@@ -65,6 +77,26 @@ START_TEST(a_difference_that_no_user_notices_is_no_fault)
     /* Many milliseconds, but little beside the distance between the nodes */
     struct measured spread = {.count = 3, .syncs_ms = {0, 60, 1, 1}, .pings_ms = {[1] = {0, 0, 80, 80}, [2][3] = 80}};
     assert_reason(&spread, 1, "well");
+}
+END_TEST
+
+START_TEST(a_far_node_excuses_no_slow_disk)
+{
+    struct measured measured = {.count = 3, .has_zones = true, .pings_ms = {[1] = {0, 0, 150, 150}}};
+    ck_assert_int_eq(verdict_at(&measured, 1).cause, NODE_FAR);
+
+    measured.syncs_ms[2] = 100;
+    assert_reason(&measured, 2, "syncs take 100 ms, 1 ms on the others");
+    assert_reason(&measured, 3, "well");
+}
+END_TEST
+
+START_TEST(pauses_count_if_they_are_long_and_only_on_this_node)
+{
+    assert_reason(&(struct measured){.count = 3, .pauses_ms = {0, 400, 60, 0}}, 1,
+                  "pauses take 400 ms of a second, 60 ms on the others");
+    assert_reason(&(struct measured){.count = 3, .pauses_ms = {0, 100, 0, 0}}, 1, "well");
+    assert_reason(&(struct measured){.count = 3, .pauses_ms = {0, 400, 400, 400}}, 1, "well");
 }
 END_TEST
 
@@ -157,5 +189,6 @@ Suite *suite_verdict(void)
                       a_difference_that_no_user_notices_is_no_fault, a_bad_link_is_blamed_on_both_ends,
                       slow_links_of_one_node_are_blamed_on_that_node_alone, the_links_of_an_unsound_node_are_not_blamed,
                       every_cut_with_a_way_around_it_is_noticed, a_slow_node_stays_slow_while_another_is_down,
-                      only_a_minority_is_slow);
+                      only_a_minority_is_slow, a_far_node_excuses_no_slow_disk,
+                      pauses_count_if_they_are_long_and_only_on_this_node);
 }
