@@ -1015,8 +1015,8 @@ static void draw_sickness(struct rng *rng, struct buf *line, const struct drawn 
         buf_printf(line, "sick %u to=%u pings=%u\n", node, other, ms);
         break;
     default: {
-        bool is_disk = one_in(rng, 2); /* a disk batch has several syncs, but the simulated one counts as one */
-        buf_printf(line, "sick all %s=%u\n", is_disk ? "syncs" : "pings", is_disk ? 3 * ms : MIN(ms, 400u));
+        bool is_disk = one_in(rng, 2); /* after 8 s no node leads, and a disk batch can have four parts */
+        buf_printf(line, "sick all %s=%u\n", is_disk ? "syncs" : "pings", is_disk ? MIN(2 * ms, 1900u) : MIN(ms, 400u));
     }
     }
 }
