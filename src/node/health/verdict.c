@@ -66,18 +66,18 @@ static struct cost own_cost(const struct observations *seen)
     return (struct cost){seen->syncs.at_least_ms, seen->reads.at_least_ms, time_to_majority(seen, pings_ms, count)};
 }
 
-/* Returns the part of the pings that this node's place explains: the time in which it has reached a majority at best.
- * Both ends of a link remember that, so a restart does not turn a sick node into a far one. */
+/* Returns the part of own_cost that this node's place explains: the time in which it has at best reached a majority over
+ * the same links. Both ends of a link remember that, so a restart does not turn a sick node into a far one. */
 static uint32_t distance_of(const struct observations *seen)
 {
     uint16_t distances_ms[NODE_MEMBERS_MAX];
+    uint32_t count = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
         const struct observed_peer *peer = &seen->peers[i];
-        distances_ms[i] = peer->distance_ms;
         if (peer->report != NULL)
-            distances_ms[i] = MIN(distances_ms[i], link_in(peer->report, seen->self).distance_ms);
+            distances_ms[count++] = MIN(peer->distance_ms, link_in(peer->report, seen->self).distance_ms);
     }
-    return seen->has_zone ? time_to_majority(seen, distances_ms, seen->peers_count) : 0;
+    return seen->has_zone ? time_to_majority(seen, distances_ms, count) : 0;
 }
 
 /* Returns the most that the sender of `report` costs. */
@@ -93,15 +93,17 @@ static struct cost cost_of_peer(const struct observations *seen, const struct fr
  * node is no fault of its own, and excuses no fault of another. */
 static struct cost cost_in_own_place(const struct observations *seen, const struct frame_health *report)
 {
-    struct cost ret = cost_of_peer(seen, report);
-    uint16_t distances_ms[ARRAY_LEN(report->links)];
-    for (uint32_t i = 0; i < report->links_count; i++)
-        distances_ms[i] = report->links[i].distance_ms;
+    if (!seen->has_zone)
+        return cost_of_peer(seen, report);
 
-    uint32_t distance_ms = time_to_majority(seen, distances_ms, report->links_count);
-    if (seen->has_zone && ret.pings_ms != FRAME_DELAY_MAX_MS)
-        ret.pings_ms = ret.pings_ms - MIN(ret.pings_ms, distance_ms) + distance_of(seen);
-    return ret;
+    uint16_t delays_ms[ARRAY_LEN(report->links)]; /* what the distance of each link does not explain */
+    for (uint32_t i = 0; i < report->links_count; i++) {
+        const struct frame_link *link = &report->links[i];
+        bool is_known = link->pings.at_most_ms != FRAME_DELAY_MAX_MS;
+        delays_ms[i] = link->pings.at_most_ms - (is_known ? MIN(link->pings.at_most_ms, link->distance_ms) : 0);
+    }
+    uint32_t pings_ms = distance_of(seen) + time_to_majority(seen, delays_ms, report->links_count);
+    return (struct cost){report->syncs_ms, report->reads_ms, pings_ms};
 }
 
 /* Returns the rank of the peer with which this node compares itself, among the `count` that answer; 1 is the fastest.
@@ -164,6 +166,11 @@ static struct node_verdict judge_speed(const struct observations *seen)
     struct cost own = own_cost(seen);
     if (is_much_longer(total_of(own), total_of(others)))
         return blame(own, others);
+
+    /* A node that has just started has few pings. But its peers remember the distance, and no ping is shorter. */
+    uint32_t distance_ms = distance_of(seen);
+    if (distance_ms != FRAME_DELAY_MAX_MS)
+        own.pings_ms = MAX(own.pings_ms, distance_ms);
     if (find_majority_cost(seen, cost_of_peer, &others) && is_much_longer(total_of(own), total_of(others)))
         return (struct node_verdict){.cause = NODE_FAR, .own_ms = own.pings_ms, .others_ms = others.pings_ms};
     return (struct node_verdict){.cause = NODE_WELL};
@@ -221,6 +228,7 @@ static struct node_verdict judge_link(const struct observations *seen, const str
     bool is_cut = peer->report == NULL;
     struct node_verdict ret = {
         .cause = is_cut ? NODE_CUT_LINK : NODE_SLOW_LINK, .own_ms = peer->pings.at_least_ms, .peer = peer->id};
+    uint32_t pauses_ms = peer->report == NULL ? 0 : peer->report->pauses_ms; /* a ping over any link can meet them */
     uint32_t thirds = 0, detours = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
         const struct observed_peer *third = &seen->peers[i];
@@ -228,7 +236,7 @@ static struct node_verdict judge_link(const struct observations *seen, const str
             continue;
 
         thirds++;
-        uint32_t detour_ms = third->pings.at_most_ms + link_in(third->report, peer->id).pings.at_most_ms;
+        uint32_t detour_ms = third->pings.at_most_ms + link_in(third->report, peer->id).pings.at_most_ms + pauses_ms;
         if (is_much_longer(ret.own_ms, detour_ms) && detours++ == 0) {
             ret.others_ms = detour_ms;
             ret.third = third->id;

@@ -25,7 +25,7 @@ static struct frame_delay ping_of(const struct measured *measured, node_id from,
 
 static uint16_t distance_between(const struct measured *measured, node_id from, node_id to)
 {
-    return measured->has_zones ? ping_of(measured, from, to).at_least_ms : 0;
+    return measured->has_zones ? measured->pings_ms[MIN(from, to)][MAX(from, to)] : 0;
 }
 
 static struct node_verdict verdict_at(const struct measured *measured, node_id self)
@@ -91,6 +91,22 @@ START_TEST(a_far_node_excuses_no_slow_disk)
 }
 END_TEST
 
+/* Wherever the nodes are, and whichever of them are down. */
+START_TEST(no_node_is_slow_because_of_distances)
+{
+    struct rng rng = rng_of(1);
+    for (int round = 0; round < 2000; round++) {
+        struct measured measured = {.count = (uint32_t)rng_between(&rng, 1, NODES_MAX), .has_zones = true};
+        for (node_id id = 2; id <= measured.count; id++) {
+            measured.is_down[id] = rng_below(&rng, 4) == 0;
+            for (node_id to = 1; to < id; to++)
+                measured.pings_ms[to][id] = rng_below(&rng, 2) == 0 ? (uint16_t)rng_below(&rng, 300) : 0;
+        }
+        ck_assert_int_ne(verdict_at(&measured, 1).cause, NODE_SLOW_PINGS);
+    }
+}
+END_TEST
+
 START_TEST(pauses_count_if_they_are_long_and_only_on_this_node)
 {
     assert_reason(&(struct measured){.count = 3, .pauses_ms = {0, 400, 60, 0}}, 1,
@@ -123,6 +139,9 @@ START_TEST(the_links_of_an_unsound_node_are_not_blamed)
 {
     /* Node 1 loses packets, and does not know it yet. Node 5 has been lucky lately. */
     assert_reason(&(struct measured){.count = 5, .pings_ms = {[1] = {0, 0, 300, 300, 300, 0}}}, 2, "well");
+
+    /* Node 1 pauses, and only the pings of node 2 have met that. */
+    assert_reason(&(struct measured){.count = 3, .pings_ms = {[1][2] = 300}, .pauses_ms = {[1] = 400}}, 2, "well");
 
     /* Node 1 loses packets, and knows it. Node 3 has been lucky lately. */
     assert_reason(&(struct measured){.count = 3, .pings_ms = {[1][2] = 300}, .is_slow = {[1] = true}}, 2, "well");
@@ -189,6 +208,6 @@ Suite *suite_verdict(void)
                       a_difference_that_no_user_notices_is_no_fault, a_bad_link_is_blamed_on_both_ends,
                       slow_links_of_one_node_are_blamed_on_that_node_alone, the_links_of_an_unsound_node_are_not_blamed,
                       every_cut_with_a_way_around_it_is_noticed, a_slow_node_stays_slow_while_another_is_down,
-                      only_a_minority_is_slow, a_far_node_excuses_no_slow_disk,
+                      only_a_minority_is_slow, a_far_node_excuses_no_slow_disk, no_node_is_slow_because_of_distances,
                       pauses_count_if_they_are_long_and_only_on_this_node);
 }
