@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `serve`, `quiet` and `converge`: after all faults have ended, nodes must answer within bounded time,
  * all replicas must become equal (I39, I41), and everything that is due must be done (node_progress.c). */
+#include "node/limits.h"
 #include "node_expect.h"
 
 #include <stdio.h>
@@ -481,6 +482,17 @@ static enum step wait_days(struct world *world, uint64_t days)
     for (slot_id slot = 0; slot < world->slots; slot++)
         world->sim->old_to[slot] = world->sim->witness->slots[slot].applied;
     world_advance(world, days * DAY_MS * 1000);
+
+    /* A periodic check cannot begin beside the check of a damaged row that a read has met, and is tried again later. */
+    uint32_t damaged = 0;
+    for (node_id id = 1; id <= world->nodes; id++)
+        damaged += world->machines[id].history->is_damaged;
+    if (damaged > 1) {
+        if (!world_run(world, NOTICE_MS))
+            return STEP_FAILED;
+        world_advance(world, NODE_CHECK_FIRST_MS * 1000ull);
+    }
+
     world->sim->is_all_checked = true;
     enum step step = world_run(world, NOTICE_MS) ? wait_idle(world, CONVERGE_TICKS) : STEP_FAILED;
     world->sim->is_all_checked = false;

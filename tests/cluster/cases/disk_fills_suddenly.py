@@ -20,6 +20,14 @@ def send(node, size, timeout=PATIENCE):
     return node.ask("POST", PATH, {"payload": "x" * size}, timeout=timeout).status
 
 
+def accepts(node, size):
+    try:
+        return send(node, size) == 201
+    except NO_REPLY:  # a node that has failed stops listening before it exits
+        expect(node.is_running(), "the node has exited")
+        return False
+
+
 def run(context):
     # With so much memory, no flush is due. A table that meets a full disk does end the node.
     cluster = context.cluster(1, slot_count=1, settings={"storage": STORAGE | {"memory_bytes": "256MiB"}})
@@ -29,7 +37,7 @@ def run(context):
     cluster.start()
 
     for _ in range(2):  # in case a measurement comes between the filling and the sends
-        wait_until(lambda: send(node, 1) == 201 and has_preallocated(node), PATIENCE, "the node accepts a send")
+        wait_until(lambda: accepts(node, 1) and has_preallocated(node), PATIENCE, "the node accepts a send")
         disk.fill(0)
         try:
             for _ in range(3):
@@ -39,4 +47,4 @@ def run(context):
         expect(node.is_running(), "the node has exited")
         disk.empty()
 
-    wait_until(lambda: send(node, 900_000) == 201, PATIENCE, "the node accepts a large send")
+    wait_until(lambda: accepts(node, 900_000), PATIENCE, "the node accepts a large send")

@@ -659,8 +659,9 @@ START_TEST(the_last_choice_campaigns_after_the_others)
     raft_pin_timeout(raft_of(2), ELECTION_TICKS);
     raft_pin_timeout(raft_of(3), TIMEOUT_MAX_TICKS - 1);
 
-    /* Node 2 has the shortest timeout, and node 3 the longest. Node 3 wins all the same. */
+    /* Node 2 has the shortest timeout, and knows that the leader has ended. Node 3 has the longest, but wins. */
     group_stop(&group, 1);
+    raft_forget_leader(raft_of(2));
     for (int i = 0; i <= FAILOVER_TICKS; i++) {
         group_tick(&group, 1);
         ck_assert_int_eq(raft_role(raft_of(2)), RAFT_FOLLOWER);

@@ -619,6 +619,57 @@ START_TEST(a_renewed_log_has_no_removed_entries)
 }
 END_TEST
 
+static bool has_space;
+
+static bool report_space(struct raftlog_files *files, uint64_t bytes)
+{
+    (void)files, (void)bytes;
+    return has_space;
+}
+
+static bool has_file(const struct fixture *f, const char *name)
+{
+    struct file_names names = {0};
+    ck_assert_int_eq(file_list(f->dir, &names, NULL), OK);
+    bool ret = false;
+    for (size_t i = 0; i < names.count; i++)
+        ret |= strcmp(names.items[i], name) == 0;
+    file_names_done(&names);
+    return ret;
+}
+
+START_TEST(a_renewal_leaves_the_reserve_of_the_disk)
+{
+    struct fixture f = {.dir = unit_temp_dir()};
+    struct raftlog_files *files = raftlog_dir_new(f.dir);
+    struct raftlog_files_ops ops = *files->ops;
+    ops.has_space = report_space;
+    files->ops = &ops;
+    files->first_file_bytes = files->max_file_bytes = 16 * FIRST_BYTES;
+    has_space = true;
+    ck_assert_int_eq(raftlog_open(files, SLOTS, f.owner, true, false, &f.log, &f.why), OK);
+    for (uint64_t i = 1; i <= 20; i++)
+        put(&f, 1, i, 1, 780);
+    write_all(&f, true);
+
+    struct file_names names = {0};
+    ck_assert_int_eq(file_list(f.dir, &names, NULL), OK);
+    ck_assert_uint_eq(names.count, 1);
+    const char *first_name = names.items[0];
+
+    /* The new file is too small for the entries, so the old one stays. */
+    has_space = false;
+    ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
+    ck_assert(has_file(&f, first_name));
+
+    has_space = true;
+    ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
+    ck_assert(!has_file(&f, first_name));
+    file_names_done(&names);
+    end(&f);
+}
+END_TEST
+
 static const struct raftlog_files_ops *real_ops;
 static uint32_t reads;
 static size_t read_bytes, readable_bytes;
@@ -952,7 +1003,8 @@ Suite *suite_log(void)
         a_changed_byte_in_the_header_of_a_file_costs_nothing, a_renewed_log_has_no_removed_entries,
         zeros_are_written_ahead_of_short_writes_only, a_reused_file_is_as_old_as_its_bytes,
         the_index_follows_the_number_of_entries, a_file_of_a_newer_version_is_refused, a_renewal_reads_each_file_once,
-        a_renewal_reads_about_what_it_moves, a_renewal_of_many_files_has_steps, the_removal_of_a_file_is_durable);
+        a_renewal_leaves_the_reserve_of_the_disk, a_renewal_reads_about_what_it_moves,
+        a_renewal_of_many_files_has_steps, the_removal_of_a_file_is_durable);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, the_log_of_another_owner_is_refused_unless_it_is_empty);
