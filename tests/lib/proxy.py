@@ -80,9 +80,10 @@ class Pipe:
         self.queue = []  # (time to send, bytes)
         self.queued = 0
         self.seen = 0
+        self.has_ended = False  # the source has closed, and the sink learns that after the queue
 
     def is_reading(self):
-        return not self.link.rules.get("clog") and self.queued < QUEUE_MAX_BYTES
+        return not self.has_ended and not self.link.rules.get("clog") and self.queued < QUEUE_MAX_BYTES
 
     def take(self, data, now):
         rules = self.link.rules
@@ -192,6 +193,8 @@ class Server:
             pipe.take(data, time.monotonic())
         elif pipe.link.rules.get("cut"):
             pipe.link.pipes.remove(pipe)  # do not inform the other side
+        elif pipe.queue:
+            pipe.has_ended = True
         else:
             pipe.link.drop(pipe)
 
@@ -211,6 +214,8 @@ class Server:
             pipe.queue.pop(0)
         else:
             pipe.queue[0] = (0, data[sent:])
+        if pipe.has_ended and not pipe.queue:
+            pipe.link.drop(pipe)
 
 
 def main():

@@ -55,55 +55,57 @@ static struct frame_link link_in(const struct frame_health *report, node_id id)
 
 /* ---- a slow node ------------------------------------------------------------------------------ */
 
-/* Returns the least that this node costs. A node cannot time the pings that wait for it, so they are its peers'. */
-static struct cost own_cost(const struct observations *seen)
+/* Whether a cost includes the distance of a link, which is its shortest ping so far. Without the distances, nodes in
+ * several zones compare like nodes side by side: a place is then no fault, and excuses none. */
+enum distances { WITH_DISTANCES, WITHOUT_DISTANCES };
+
+static uint16_t ping_cost(uint16_t ping_ms, uint16_t distance_ms, enum distances distances)
 {
-    uint16_t pings_ms[NODE_MEMBERS_MAX];
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < seen->peers_count; i++)
-        if (seen->peers[i].report != NULL)
-            pings_ms[count++] = link_in(seen->peers[i].report, seen->self).pings.at_least_ms;
-    return (struct cost){seen->syncs.at_least_ms, seen->reads.at_least_ms, time_to_majority(seen, pings_ms, count)};
+    if (distances == WITH_DISTANCES || ping_ms == FRAME_DELAY_MAX_MS)
+        return ping_ms;
+    return ping_ms - MIN(ping_ms, distance_ms);
 }
 
-/* Returns the part of own_cost that this node's place explains: the time in which it has at best reached a majority over
- * the same links. Both ends of a link remember that, so a restart does not turn a sick node into a far one. */
-static uint32_t distance_of(const struct observations *seen)
+/* Both ends of a link remember its distance, so a restart does not turn a sick node into a far one. */
+static uint16_t distance_to(const struct observations *seen, const struct observed_peer *peer)
+{
+    return MIN(peer->distance_ms, link_in(peer->report, seen->self).distance_ms);
+}
+
+/* Returns the time in which this node has at best reached a majority. */
+static uint32_t own_distance(const struct observations *seen)
 {
     uint16_t distances_ms[NODE_MEMBERS_MAX];
     uint32_t count = 0;
+    for (uint32_t i = 0; i < seen->peers_count; i++)
+        if (seen->peers[i].report != NULL)
+            distances_ms[count++] = distance_to(seen, &seen->peers[i]);
+    return time_to_majority(seen, distances_ms, count);
+}
+
+/* Returns the least that this node costs. A node cannot time the pings that wait for it, so they are its peers'. */
+static struct cost own_cost(const struct observations *seen, enum distances distances)
+{
+    uint16_t pings_ms[NODE_MEMBERS_MAX];
+    uint32_t count = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
         const struct observed_peer *peer = &seen->peers[i];
-        if (peer->report != NULL)
-            distances_ms[count++] = MIN(peer->distance_ms, link_in(peer->report, seen->self).distance_ms);
+        if (peer->report == NULL)
+            continue;
+        uint16_t ping_ms = link_in(peer->report, seen->self).pings.at_least_ms;
+        pings_ms[count++] = ping_cost(ping_ms, distance_to(seen, peer), distances);
     }
-    return seen->has_zone ? time_to_majority(seen, distances_ms, count) : 0;
+    return (struct cost){seen->syncs.at_least_ms, seen->reads.at_least_ms, time_to_majority(seen, pings_ms, count)};
 }
 
 /* Returns the most that the sender of `report` costs. */
-static struct cost cost_of_peer(const struct observations *seen, const struct frame_health *report)
+static struct cost cost_of_peer(const struct observations *seen, const struct frame_health *report,
+                                enum distances distances)
 {
     uint16_t pings_ms[ARRAY_LEN(report->links)];
     for (uint32_t i = 0; i < report->links_count; i++)
-        pings_ms[i] = report->links[i].pings.at_most_ms;
+        pings_ms[i] = ping_cost(report->links[i].pings.at_most_ms, report->links[i].distance_ms, distances);
     return (struct cost){report->syncs_ms, report->reads_ms, time_to_majority(seen, pings_ms, report->links_count)};
-}
-
-/* Returns the most that the sender of `report` would cost if it were in this node's place. So the distance of a far
- * node is no fault of its own, and excuses no fault of another. */
-static struct cost cost_in_own_place(const struct observations *seen, const struct frame_health *report)
-{
-    if (!seen->has_zone)
-        return cost_of_peer(seen, report);
-
-    uint16_t delays_ms[ARRAY_LEN(report->links)]; /* what the distance of each link does not explain */
-    for (uint32_t i = 0; i < report->links_count; i++) {
-        const struct frame_link *link = &report->links[i];
-        bool is_known = link->pings.at_most_ms != FRAME_DELAY_MAX_MS;
-        delays_ms[i] = link->pings.at_most_ms - (is_known ? MIN(link->pings.at_most_ms, link->distance_ms) : 0);
-    }
-    uint32_t pings_ms = distance_of(seen) + time_to_majority(seen, delays_ms, report->links_count);
-    return (struct cost){report->syncs_ms, report->reads_ms, pings_ms};
 }
 
 /* Returns the rank of the peer with which this node compares itself, among the `count` that answer; 1 is the fastest.
@@ -118,16 +120,14 @@ static uint32_t rank_to_compare(const struct observations *seen, uint32_t count)
     return MIN(count, majority);
 }
 
-typedef struct cost peer_cost(const struct observations *seen, const struct frame_health *report);
-
 /* Finds the cost within which a majority of the cluster stays. Returns false if that is not known. */
-static bool find_majority_cost(const struct observations *seen, peer_cost *cost_of, struct cost *ret)
+static bool find_majority_cost(const struct observations *seen, enum distances distances, struct cost *ret)
 {
     struct cost costs[NODE_MEMBERS_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++)
         if (seen->peers[i].report != NULL)
-            costs[count++] = cost_of(seen, seen->peers[i].report);
+            costs[count++] = cost_of_peer(seen, seen->peers[i].report, distances);
     uint32_t rank = rank_to_compare(seen, count);
     if (rank == 0)
         return false;
@@ -157,21 +157,26 @@ static struct node_verdict blame(struct cost own, struct cost others)
     return *worst;
 }
 
+/* Finds out whether this node is slow. The distances are excused only if the operator has given the nodes zones. */
 static struct node_verdict judge_speed(const struct observations *seen)
 {
     struct cost others;
-    if (!find_majority_cost(seen, cost_in_own_place, &others))
+    enum distances distances = seen->has_zone ? WITHOUT_DISTANCES : WITH_DISTANCES;
+    if (!find_majority_cost(seen, distances, &others))
         return (struct node_verdict){.cause = NODE_WELL};
 
-    struct cost own = own_cost(seen);
+    /* Both sides get this node's distance back, because a delay that is small beside it does not matter. */
+    struct cost own = own_cost(seen, distances);
+    uint32_t distance_ms = seen->has_zone ? own_distance(seen) : 0;
+    own.pings_ms += distance_ms;
+    others.pings_ms += distance_ms;
     if (is_much_longer(total_of(own), total_of(others)))
         return blame(own, others);
 
-    /* A node that has just started has few pings. But its peers remember the distance, and no ping is shorter. */
-    uint32_t distance_ms = distance_of(seen);
-    if (distance_ms != FRAME_DELAY_MAX_MS)
-        own.pings_ms = MAX(own.pings_ms, distance_ms);
-    if (find_majority_cost(seen, cost_of_peer, &others) && is_much_longer(total_of(own), total_of(others)))
+    /* It is far if only the distances make it much slower. They are known even just after its start. */
+    bool is_far = distance_ms != FRAME_DELAY_MAX_MS && find_majority_cost(seen, WITH_DISTANCES, &others) &&
+                  is_much_longer(total_of(own), total_of(others));
+    if (is_far)
         return (struct node_verdict){.cause = NODE_FAR, .own_ms = own.pings_ms, .others_ms = others.pings_ms};
     return (struct node_verdict){.cause = NODE_WELL};
 }

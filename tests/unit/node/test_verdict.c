@@ -13,13 +13,16 @@ struct measured {
     uint32_t count;
     uint16_t syncs_ms[NODES_MAX + 1], pings_ms[NODES_MAX + 1][NODES_MAX + 1];
     uint16_t pauses_ms[NODES_MAX + 1];
-    bool has_zones; /* and the pings have never been shorter */
+    bool has_zones;                   /* and pings_ms are the distances */
+    uint16_t added_ms[NODES_MAX + 1]; /* to each ping from or to this node */
     bool is_down[NODES_MAX + 1], is_slow[NODES_MAX + 1];
 };
 
 static struct frame_delay ping_of(const struct measured *measured, node_id from, node_id to)
 {
     uint16_t ms = measured->is_down[to] ? FRAME_DELAY_MAX_MS : measured->pings_ms[MIN(from, to)][MAX(from, to)];
+    if (ms != FRAME_DELAY_MAX_MS)
+        ms += measured->added_ms[from] + measured->added_ms[to];
     return (struct frame_delay){ms, ms};
 }
 
@@ -91,7 +94,7 @@ START_TEST(a_far_node_excuses_no_slow_disk)
 }
 END_TEST
 
-/* Wherever the nodes are, and whichever of them are down. */
+/* Wherever the nodes are, whichever of them are down, and also if another one has a slow network. */
 START_TEST(no_node_is_slow_because_of_distances)
 {
     struct rng rng = rng_of(1);
@@ -102,6 +105,8 @@ START_TEST(no_node_is_slow_because_of_distances)
             for (node_id to = 1; to < id; to++)
                 measured.pings_ms[to][id] = rng_below(&rng, 2) == 0 ? (uint16_t)rng_below(&rng, 300) : 0;
         }
+        ck_assert_int_ne(verdict_at(&measured, 1).cause, NODE_SLOW_PINGS);
+        measured.added_ms[2] = 600;
         ck_assert_int_ne(verdict_at(&measured, 1).cause, NODE_SLOW_PINGS);
     }
 }
