@@ -180,6 +180,8 @@ void election_tick(struct raft *raft)
     enum { DOUBLINGS_MAX = 3 };
     if (!is_vote_durable(raft) || ++raft->election_elapsed < ticks_until_campaign(raft))
         return;
+    if (raft->tick < raft->gives_way_until_tick)
+        return;
 
     if (raft->role == RAFT_CANDIDATE && !was_refused(raft) && raft->election_doublings < DOUBLINGS_MAX)
         raft->election_doublings++;

@@ -90,8 +90,9 @@ struct raft {
     uint64_t up_to_date_tick, awaited_tick;
     raft_index awaited_index;
     uint32_t election_elapsed, election_timeout;
-    uint32_t election_doublings; /* of a candidate's timeout, since the last leader (election_tick) */
-    uint32_t pinned_timeout;     /* election timeout that a test has set; 0: random */
+    uint32_t election_doublings;   /* of a candidate's timeout, since the last leader (election_tick) */
+    uint64_t gives_way_until_tick; /* before it, the timer starts no campaign: another node has got a pre-vote */
+    uint32_t pinned_timeout;       /* election timeout that a test has set; 0: random */
     uint32_t heartbeat_elapsed, installs_elapsed, check_elapsed;
 
     /* The number of the running election or pre-vote. Replies must repeat it. */

@@ -40,8 +40,7 @@ static void give_way(struct raft *raft, node_id other)
 {
     if (raft->role == RAFT_CANDIDATE_PRE && other < raft->self)
         state_become_follower(raft, raft->term, /* leader: unknown */ 0);
-    if (raft->election_timeout < raft->election_elapsed + GIVE_WAY_TICKS)
-        raft->election_timeout = raft->election_elapsed + GIVE_WAY_TICKS;
+    raft->gives_way_until_tick = raft->tick + GIVE_WAY_TICKS;
 }
 
 /* Grants a pre-vote if the candidate's planned term is higher than this node's, and its log is up to date. */
