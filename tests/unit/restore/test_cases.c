@@ -890,6 +890,7 @@ START_TEST(a_replaced_note_does_not_return)
     send_some(2);
     delete_one(1, "ops");
     trim_idly(1000);
+    send_some(MARGIN + 1); /* so that the differential backup leaves out the first note */
     sources[0] = past_backup(past, NULL);
     trim_idly(2000);
     sources[1] = past_backup(past, &sources[0]);
