@@ -890,11 +890,10 @@ START_TEST(a_replaced_note_does_not_return)
     send_some(2);
     delete_one(1, "ops");
     trim_idly(1000);
-    send_some(MARGIN + 1); /* so that the differential backup leaves out the first note */
     sources[0] = past_backup(past, NULL);
     trim_idly(2000);
     sources[1] = past_backup(past, &sources[0]);
-    ck_assert_int_eq(restore(2), OK);
+    ck_assert(restore(2) == OK && !restore_has_losses(&result.report) && result.warnings.len == 0);
 
     struct msg_check check;
     struct state state = state_open(memdisk_clone(result.disk));
