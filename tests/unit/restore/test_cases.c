@@ -876,34 +876,6 @@ START_TEST(a_differential_backup_does_not_grow_with_older_erasures)
 END_TEST
 
 /* The full backup has the job with its block. The differential one lacks it, because it has expired. */
-/* Asks for the deletion of message 1, if it is from before that time. It is deleted already, so this adds a note. */
-static void trim_idly(uint64_t before_ms)
-{
-    const struct delete_origin origin = {.request_id = bytes_of_string("request"),
-                                         .demand = {.last_seq = 1, .before_ms = before_ms}};
-    (void)past_apply(past, 0, (struct command){COMMAND_DELETE, .delete_ = {room, .origin = origin}});
-}
-
-START_TEST(a_replaced_note_does_not_return)
-{
-    begin();
-    send_some(2);
-    delete_one(1, "ops");
-    trim_idly(1000);
-    sources[0] = past_backup(past, NULL);
-    trim_idly(2000);
-    sources[1] = past_backup(past, &sources[0]);
-    ck_assert(restore(2) == OK && !restore_has_losses(&result.report) && result.warnings.len == 0);
-
-    struct msg_check check;
-    struct state state = state_open(memdisk_clone(result.disk));
-    ck_assert_ok(msg_recompute(state.msg, 0, &check, why));
-    ck_assert_uint_eq(check.delete_records, 2); /* the delete, and the second note */
-    state_close(&state);
-    end();
-}
-END_TEST
-
 START_TEST(a_lifted_block_does_not_return)
 {
     begin();
@@ -992,10 +964,9 @@ Suite *suite_cases(void)
         the_time_is_that_of_the_oldest_slot, a_backup_counts_beside_an_old_copy,
         other_messages_under_the_same_seqs_are_refused, an_undo_needs_the_delete_log_since_its_source,
         an_undo_refuses_wrong_ids, a_demand_counts_each_time_after_a_delete, an_undo_warns_of_what_expires_again,
-        a_differential_backup_does_not_grow_with_older_erasures, a_replaced_note_does_not_return,
-        a_lifted_block_does_not_return, an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name,
-        a_forgotten_name_keeps_its_last_seq, a_repeated_slot_leaves_no_bytes, an_undone_job_leaves_no_name,
-        a_forgotten_channel_returns_without_its_limits,
+        a_differential_backup_does_not_grow_with_older_erasures, a_lifted_block_does_not_return,
+        an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name, a_forgotten_name_keeps_its_last_seq,
+        a_repeated_slot_leaves_no_bytes, an_undone_job_leaves_no_name, a_forgotten_channel_returns_without_its_limits,
         a_forgotten_channel_stays_away_if_its_delete_was_asked_for_again, no_message_returns_in_front_of_an_older_one,
         a_differential_backup_does_not_grow_with_older_messages, a_large_differential_backup_is_complete,
         a_sender_is_idle_only_while_her_messages_stay_deleted,

@@ -898,7 +898,14 @@ START_TEST(undos_match_the_requests)
 }
 END_TEST
 
+/* In this history a differential backup leaves out a note that a later one has replaced. Few histories have that. */
+START_TEST(a_replaced_note_does_not_return)
+{
+    run_seed(123);
+}
+END_TEST
+
 Suite *suite_undo(void)
 {
-    return UNIT_SUITE("undo", 120, undos_match_the_requests);
+    return UNIT_SUITE("undo", 120, undos_match_the_requests, a_replaced_note_does_not_return);
 }
