@@ -23,7 +23,7 @@
 
 enum {
     TIMEOUT_MS = 2000, /* time for a node to answer an announcement */
-    FRESH_MS = 3500    /* an older report does not count */
+    FRESH_MS = 3500    /* an older report or announcement does not count */
 };
 
 /* ---- what the nodes have reported ------------------------------------------------------------ */
@@ -39,6 +39,11 @@ static struct report *find_report(struct membership *membership, node_id id)
 static bool is_fresh(const struct node *node, const struct report *report)
 {
     return report->heard_ms != 0 && node->now_ms - report->heard_ms < FRESH_MS;
+}
+
+bool announce_is_fresh(const struct node *node)
+{
+    return node->now_ms - node->membership->announced_ms < FRESH_MS;
 }
 
 static uint8_t local_report_bits(const struct group *group)
@@ -329,6 +334,7 @@ void announce_each_second(struct node *node)
     /* Nobody sends an announcement to the leader of slot 0. So this node finds out directly from the reports which
      * slots are settled and who leads them. */
     mark_settled_slots(node);
+    node->membership->announced_ms = node->now_ms;
     for (slot_id slot = 0; slot < node->groups_count; slot++)
         set_reported_leader(&node->groups[slot], announce_find_leader(node, slot));
 
@@ -366,6 +372,8 @@ static bool read_and_record_leaders(struct node *node, struct reader *reader, bo
         if (is_from_member)
             set_reported_leader(&node->groups[slot], id);
     }
+    if (is_from_member)
+        node->membership->announced_ms = node->now_ms;
     return true;
 }
 

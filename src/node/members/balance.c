@@ -277,9 +277,13 @@ static bool count_leaders(const struct node *node, struct balance_slot *slots, s
         const struct group *group = &node->groups[i];
         bool has_replica = atomic_load(&group->holds);
 
-        /* Without a replica of the slot, this node learns the leader only from reports of other nodes. During a
-         * change of leader, which began at handover_ms, no leader is reported. Counting now would miss one slot of
-         * the new leader, and the plan would give that node too many slots.
+        /* Without a replica of the slot, this node learns the leader only from announcements. They end while slot 0
+         * has no leader, and nodes that count from different pictures would undo each other's moves. */
+        if (!has_replica && !announce_is_fresh(node))
+            return false;
+
+        /* During a change of leader, which began at handover_ms, no leader is reported. Counting now would miss one
+         * slot of the new leader, and the plan would give that node too many slots.
          *
          * So return false during the first few seconds (UP_MS). If there is still no report then, the slot counts
          * for no node. */

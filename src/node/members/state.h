@@ -119,6 +119,7 @@ struct membership {
     struct slot_membership *slots;             /* owned */
     struct report *reports;                    /* owned */
     uint32_t reports_count;
+    uint64_t announced_ms; /* when this node last learned the leaders of all slots (group->reported_leader) */
 
     /* The member whose address replace.c is probing, because it may have lost its disk. */
     node_id suspect;
@@ -200,6 +201,8 @@ void announce_free(struct membership *membership);
 void announce_peer_up(struct node *node, const struct peer *peer);
 /* Returns the slot's leader according to recent reports, or else according to the local replica; 0 if unknown. */
 node_id announce_find_leader(const struct node *node, slot_id slot);
+/* Whether the announced leaders of the slots (group->reported_leader) are at most a few seconds old. */
+bool announce_is_fresh(const struct node *node);
 /* Counts the settled slots. Valid on slot 0's leader. */
 uint32_t announce_count_settled(const struct node *node);
 /* Returns how many moves of the last operation are settled. Valid only on the leader of slot 0. */

@@ -934,6 +934,54 @@ START_TEST(leaders_stay_while_that_of_another_slot_is_unknown)
 }
 END_TEST
 
+static uint64_t sum_of_led_terms(struct world *world)
+{
+    uint64_t ret = 0;
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        node_id leader = world_leader(world, slot);
+        struct raft_status status;
+        if (leader != 0) {
+            node_group_status(world_node(world, leader), slot, &status);
+            ret += status.term;
+        }
+    }
+    return ret;
+}
+
+/* Without a leader of slot 0, no node learns who leads the slots that it lacks. */
+START_TEST(leaders_stay_while_slot_0_has_no_majority)
+{
+    struct world_options options;
+    world_options_init(&options, /* nodes */ 5, /* seed */ 1);
+    options.node.slot_count = 16;
+    options.node.replica_count = 3;
+    options.node.balance = false;
+    struct world *world = test_world_of(&options, NULL);
+    world_run(world, 20000);
+
+    const struct members_replica_set replicas = world_node(world, 1)->groups[0].replica_set;
+    world_crash(world, replicas.ids[0], MEMDISK_KEEP_ALL);
+    world_crash(world, replicas.ids[1], MEMDISK_KEEP_ALL);
+    world_run(world, 20000);
+
+    /* The last voter of slot 0 leads every slot that it can, which is too many. */
+    struct node *last = world_node(world, replicas.ids[2]);
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        struct test_call transfer;
+        if (atomic_load(&last->groups[slot].holds) && world_leader(world, slot) != 0) {
+            ck_assert_int_eq(test_call_transfer(world, replicas.ids[2], &transfer, slot, replicas.ids[2], 5000), OK);
+            expect_ok(world, &transfer, 5000);
+        }
+    }
+
+    uint64_t terms = sum_of_led_terms(world);
+    last->options.balance = true;
+    world_run(world, 30000);
+    ck_assert_uint_eq(sum_of_led_terms(world), terms);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(an_old_refusal_does_not_explain_why_a_peer_is_down)
 {
     struct world *world = world_of(1, 1, false);
@@ -969,8 +1017,9 @@ Suite *suite_handover(void)
         a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,
         a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
         leaders_stay_when_balancing_is_off, leaders_stay_while_that_of_another_slot_is_unknown,
-        a_peer_that_answers_rarely_counts_as_up, an_old_refusal_does_not_explain_why_a_peer_is_down,
-        a_handover_is_no_outage, a_majority_that_is_lost_in_a_handover_is_reported_at_once,
-        a_handover_that_does_not_end_is_an_outage, a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
+        leaders_stay_while_slot_0_has_no_majority, a_peer_that_answers_rarely_counts_as_up,
+        an_old_refusal_does_not_explain_why_a_peer_is_down, a_handover_is_no_outage,
+        a_majority_that_is_lost_in_a_handover_is_reported_at_once, a_handover_that_does_not_end_is_an_outage,
+        a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
         a_command_succeeds_in_the_turn_in_which_the_leader_becomes_known);
 }
