@@ -449,7 +449,7 @@ static enum err run_upkeep_part(struct node_disk_batch *batch, struct why *why)
         return err;
 
     if (batch->space.reserve != RESERVE_LOST) /* otherwise the alarms are saved when space returns */
-        alarm_save(batch->node);
+        alarm_save_if_changed(batch->node);
     return store_poll(batch->node->store, why);
 }
 

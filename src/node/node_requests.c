@@ -9,25 +9,88 @@
  * Request: u8 kind (enum node_question), then a text with a length prefix: an id, the name of a family of rows, or
  * the kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */
 #include <stdio.h>
+#include <stdlib.h>
 
+#include "base/alloc.h"
+#include "node/calls/calls.h"
+#include "node/disk/disk.h"
+#include "node/health/alarm.h"
 #include "node/internal.h"
 #include "node/report.h"
 #include "node/state/node_state.h"
 
-static enum err clear_alarm(struct node *node, struct bytes slug, struct why *why)
+static void finish(struct node *node, struct node_call *call, enum err err, struct bytes answer, const struct why *why)
 {
-    for (enum node_alarm_kind kind = 0; kind < NODE_ALARM_KINDS; kind++)
-        if (bytes_is_equal(slug, bytes_of_string(node_alarm_slug(kind))))
-            return node_clear_alarm(node, kind, why);
-    return why_set(why, ERR_NOT_FOUND, "unknown kind of alarm");
+    if (err == OK)
+        call->answer = blob_copy(answer);
+    bool has_error_detail = err != OK && why->err != OK;
+    waiter_finish(node, call, err, has_error_detail ? why->text : NULL);
 }
 
-/* Carries out a request of any kind (enum node_question) except NODE_QUESTION_ATTEST. Appends the response to out. */
+/* The write that makes the clearing of a saved alarm durable. The call waits for it, but may time out first. */
+struct clearing {
+    struct disk_task task;
+    struct node *node;
+    enum err err;
+    struct why why;
+};
+
+/* Thread: disk. A failure is reported to the operator, and does not stop the node. */
+static enum err save_clearing(struct disk_task *task, struct store_batch *batch, struct why *why)
+{
+    (void)batch;
+    (void)why;
+    struct clearing *clearing = CONTAINER_OF(task, struct clearing, task);
+    clearing->err = alarm_save(clearing->node, &clearing->why);
+    return OK;
+}
+
+static void free_clearing(struct disk_task *task)
+{
+    free(CONTAINER_OF(task, struct clearing, task));
+}
+
+static void on_clearing_saved(struct disk_task *task)
+{
+    struct clearing *clearing = CONTAINER_OF(task, struct clearing, task);
+    struct node_call *call = waiter_find_pending(clearing->node, NODE_CALL_QUESTION, (uintptr_t)clearing);
+    if (call != NULL)
+        finish(clearing->node, call, clearing->err, BYTES_NONE, &clearing->why);
+    free_clearing(task);
+}
+
+/* Clears an alarm, and ends the call when a restart can no longer bring the alarm back. */
+static void clear_alarm(struct node *node, struct node_call *call, struct bytes slug)
+{
+    enum node_alarm_kind kind = 0;
+    while (kind < NODE_ALARM_KINDS && !bytes_is_equal(slug, bytes_of_string(node_alarm_slug(kind))))
+        kind++;
+    if (kind == NODE_ALARM_KINDS) {
+        waiter_finish(node, call, ERR_NOT_FOUND, "unknown kind of alarm");
+        return;
+    }
+
+    /* Other alarms do not wait for the disk, which may be the very cause of the alarm. */
+    struct why why = {.err = OK};
+    bool was_saved = alarm_is_saved(node, kind);
+    enum err err = node_clear_alarm(node, kind, &why);
+    if (err != OK || !was_saved) {
+        finish(node, call, err, BYTES_NONE, &why);
+        return;
+    }
+
+    struct clearing *clearing = alloc_zero(sizeof(*clearing));
+    clearing->task = (struct disk_task){.run = save_clearing, .done = on_clearing_saved, .forget = free_clearing};
+    clearing->node = node;
+    call->priv.id = (uintptr_t)clearing;
+    waiter_pend(node, call);
+    disk_add_task(node, NODE_DISK_WRITE, &clearing->task);
+    disk_want_sync(node);
+}
+
+/* Carries out a request for a report, or about a job. Appends the response to out. */
 static enum err dispatch_request(struct node *node, uint8_t kind, struct bytes text, struct buf *out, struct why *why)
 {
-    if (kind == NODE_QUESTION_CLEAR_ALARM)
-        return clear_alarm(node, text, why);
-
     if (kind == NODE_QUESTION_REPORT) {
         struct node_report report;
         node_get_report(node, &node->scratch, &report);
@@ -48,6 +111,10 @@ static void answer_request(struct group *group, struct node_call *call)
 
     bool is_well_formed = reader_is_done(&reader) && text.len <= JOBS_REQUEST_TEXT_MAX;
 
+    if (is_well_formed && kind == NODE_QUESTION_CLEAR_ALARM) {
+        clear_alarm(node, call, text);
+        return;
+    }
     if (is_well_formed && kind == NODE_QUESTION_ATTEST && !attest_ensure_rows(group, call, text))
         return;
 
@@ -63,11 +130,8 @@ static void answer_request(struct group *group, struct node_call *call)
     else
         err = ERR_NOT_SUPPORTED;
 
-    if (err == OK)
-        call->answer = blob_copy(buf_bytes(&out));
+    finish(node, call, err, buf_bytes(&out), &why);
     buf_done(&out);
-    bool has_error_detail = err != OK && why.err != OK;
-    waiter_finish(node, call, err, has_error_detail ? why.text : NULL);
 }
 
 void node_request_call(struct group *group, struct node_call *call)

@@ -92,7 +92,7 @@ enum node_question {
     NODE_QUESTION_COMPACT,     /* text: a family of rows, "": all. Answer: id of the new job */
     NODE_QUESTION_ATTEST,      /* text: id of a delete or a delete job. Decode the answer with node_attested_decode */
     NODE_QUESTION_REPORT,      /* no text. Decode the answer with node_report_decode (report.h) */
-    NODE_QUESTION_CLEAR_ALARM, /* text: the slug of the alarm. The answer is empty. Errors: as node_clear_alarm */
+    NODE_QUESTION_CLEAR_ALARM, /* text: the alarm's slug. As node_clear_alarm, but ends when that is durable */
     NODE_QUESTIONS
 };
 /* Encodes a request for call.command. The caller owns the returned reference. */

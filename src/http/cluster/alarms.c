@@ -112,24 +112,18 @@ static enum err parse_alarm_id(struct request *req, node_id *ret_node, enum node
     return why_set(why, ERR_NOT_FOUND, "unknown kind of alarm");
 }
 
-static void reply_cleared(struct request *req)
-{
-    reply_json_take(req, 200, JTREE_OBJECT({"id", jtree_bytes(req->name)}, {"cleared", json_true()}));
-}
-
-static void on_owner_cleared(struct request *req)
+static void on_cleared(struct request *req)
 {
     if (reply_calls_error(req))
         return;
     node_call_free_result(&req->call);
-    reply_cleared(req);
+    reply_json_take(req, 200, JTREE_OBJECT({"id", jtree_bytes(req->name)}, {"cleared", json_true()}));
 }
 
 /* POST /v1/alarms/{alarm_id}:clear: clears an alarm whose cause no longer exists. */
 void alarm_clear_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct node *node = http_node(req->http);
     node_id owner = 0;
     enum node_alarm_kind kind = NODE_ALARM_NOSPACE; /* parse_alarm_id overwrites it */
     const struct jvalue *body = NULL;               /* must be an object or absent; no members are defined */
@@ -142,19 +136,9 @@ void alarm_clear_run(struct request *req)
         return;
     }
 
-    /* Only the node that raised an alarm can clear it. If that is another node, forward the request to it. Alarms have
-     * no call of their own for that, and borrow the one that asks a node about its background jobs. */
-    if (owner != node_self(node)) {
-        jobs_prepare_ask(req, &req->call, owner, NODE_QUESTION_CLEAR_ALARM, bytes_of_string(node_alarm_slug(kind)));
-        request_wait_calls(req, &req->call, 1, on_owner_cleared);
-        return;
-    }
-
-    err = node_clear_alarm(node, kind, &why);
-    if (err != OK)
-        reply_problem(req, err, &why);
-    else
-        reply_cleared(req);
+    /* Only the node that raised an alarm can clear it. */
+    jobs_prepare_ask(req, &req->call, owner, NODE_QUESTION_CLEAR_ALARM, bytes_of_string(node_alarm_slug(kind)));
+    request_wait_calls(req, &req->call, 1, on_cleared);
 }
 
 bool metrics_is_disk_slow(struct request *req)

@@ -7,7 +7,8 @@
  * raised, even across restarts, until an operator clears it.
  *
  * Kept alarms are saved as text: the line "lethe-alarms 1", then one line per alarm with kind, first time, last
- * time, count and detail. The disk thread writes the text at most once per second; a failing node writes it at once. */
+ * time, count and detail. The disk thread writes the text within a second of a change, and at once when an operator
+ * clears an alarm (node_requests.c). A failing node also writes it at once. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -225,14 +226,13 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
 
 /* ---- saving and loading ---------------------------------------------------------------------- */
 
-void alarm_save(struct node *node)
+enum err alarm_save(struct node *node, struct why *why)
 {
     struct buf text = BUF_INIT;
 
     /* Format the text under the lock, but write it without: any thread may raise an alarm, and must not wait for the
      * disk. */
     mutex_lock(&node->alarms->lock);
-    bool needs_saving = node->alarms->needs_saving;
     node->alarms->needs_saving = false;
     buf_append_string(&text, ALARM_FIRST_LINE);
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
@@ -244,10 +244,20 @@ void alarm_save(struct node *node)
     }
     mutex_unlock(&node->alarms->lock);
 
-    struct why why = {0};
-    if (needs_saving && node->world.save_alarms(node->world.arg, buf_bytes(&text), &why) != OK)
-        log_warn("node", "cannot save the alarms, a restart will forget them", "detail=%s", LOG_QUOTED(why.text));
+    enum err err = node->world.save_alarms(node->world.arg, buf_bytes(&text), why);
     buf_done(&text);
+    return err;
+}
+
+void alarm_save_if_changed(struct node *node)
+{
+    mutex_lock(&node->alarms->lock);
+    bool needs_saving = node->alarms->needs_saving;
+    mutex_unlock(&node->alarms->lock);
+
+    struct why why = {0};
+    if (needs_saving && alarm_save(node, &why) != OK)
+        log_warn("node", "cannot save the alarms, a restart will forget them", "detail=%s", LOG_QUOTED(why.text));
 }
 
 /* Restores the alarm from one line of the saved text: "KIND FIRST LAST COUNT DETAIL". Returns false if the line is

@@ -24,7 +24,9 @@ bool alarm_is_raised(struct node *node, enum node_alarm_kind kind);
 bool alarm_is_saved(struct node *node, enum node_alarm_kind kind);
 /* Ends an alarm whose condition is over, unless alarm_is_saved. */
 void alarm_end(struct node *node, enum node_alarm_kind kind);
-/* Saves the alarms if they have changed. Runs on the disk thread, or on the loop when the node fails. */
-void alarm_save(struct node *node);
+/* Makes the alarms durable. Thread: disk. Errors: as node_world.save_alarms */
+MUST_USE enum err alarm_save(struct node *node, struct why *why);
+/* Saves the alarms if they have changed, and logs a failure. Thread: disk, or loop when the node fails */
+void alarm_save_if_changed(struct node *node);
 
 #endif

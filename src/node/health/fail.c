@@ -48,7 +48,7 @@ void node_fail(struct node *node, enum err err, const char *text)
      * thread will get no further batch. */
     if (err == ERR_CORRUPT || err == ERR_REOPEN) {
         alarm_raise(node, NODE_ALARM_CORRUPT, "%s", text);
-        alarm_save(node);
+        alarm_save_if_changed(node);
     }
 
     node->world.fatal(node->world.arg, err, text);

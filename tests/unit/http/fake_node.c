@@ -956,12 +956,6 @@ void fake_node_set_slow(struct node *node, bool is_slow)
     atomic_store(&node->is_slow, is_slow);
 }
 
-enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct why *why)
-{
-    (void)node;
-    return why_set(why, ERR_NOT_FOUND, "the alarm %d is not armed", kind);
-}
-
 const char *node_alarm_slug(enum node_alarm_kind kind)
 {
     static const char *const slugs[] = {

@@ -4,6 +4,7 @@
 
 #include "base/alloc.h"
 #include "helpers.h"
+#include "node/health/alarm.h"
 #include "node/state/node_state.h"
 
 #include <stdio.h>
@@ -672,6 +673,27 @@ START_TEST(a_damaged_row_raises_an_alarm_that_survives_restarts)
 }
 END_TEST
 
+START_TEST(a_cleared_alarm_stays_cleared_after_a_crash)
+{
+    struct world_options options;
+    world_options_init(&options, /* nodes */ 3, /* seed */ 1);
+    struct world *world = test_world_of(&options, NULL);
+    alarm_raise(world_node(world, 1), NODE_ALARM_NODE_REPLACED, "replaced");
+    world_run(world, 2500);
+
+    struct test_call call;
+    ck_assert_int_eq(test_call_job(world, 2, &call, /* to */ 1, NODE_QUESTION_CLEAR_ALARM, "node_replaced", 1000), OK);
+    test_wait_ok(world, &call, 1000);
+    test_call_done(&call);
+
+    struct node_alarm alarm;
+    world_crash(world, 1, MEMDISK_KEEP_ALL);
+    test_start(world, 1);
+    ck_assert(!test_alarm(world, 1, NODE_ALARM_NODE_REPLACED, &alarm));
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_damaged_alarm_file_is_refused)
 {
     static const char *const texts[] = {"", "lethe-alarms 2\n", "lethe-alarms 1\nnonsense\n",
@@ -906,8 +928,9 @@ Suite *suite_limits(void)
                       a_wait_for_a_compaction_does_not_count_as_a_hang, a_compaction_that_hangs_stops_the_node,
                       a_draining_node_refuses_commands, a_damaged_log_entry_that_is_applied_changes_nothing,
                       a_single_node_lists_damaged_messages, a_single_node_refuses_a_delete_that_needs_a_damaged_row,
-                      a_damaged_row_raises_an_alarm_that_survives_restarts, a_damaged_alarm_file_is_refused,
-                      impossible_options_are_refused, appends_are_refused_when_a_majority_has_little_free_space,
+                      a_damaged_row_raises_an_alarm_that_survives_restarts, a_cleared_alarm_stays_cleared_after_a_crash,
+                      a_damaged_alarm_file_is_refused, impossible_options_are_refused,
+                      appends_are_refused_when_a_majority_has_little_free_space,
                       a_leader_with_a_nearly_full_disk_hands_over, a_node_with_a_nearly_full_disk_gets_no_leaderships,
                       a_slow_log_is_applied_in_many_jobs, a_slow_log_is_sent_in_many_turns,
                       slow_logs_are_sampled_in_many_turns, a_slow_log_is_not_searched_to_its_end,
