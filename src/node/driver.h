@@ -164,8 +164,8 @@ void node_background_abandon(struct node *node, struct node_background_task *tas
 /* ---- stopping -------------------------------------------------------------------------------- */
 /* Refuses new calls from now on. The next turn hands over all leaderships. Thread: any */
 void node_drain(struct node *node);
-/* Returns whether a node that drains (node_drain) is no longer needed: no call is open, and no transfer of
- * leadership is under way. Also true after the node has failed. */
+/* Returns whether a node that drains (node_drain) is no longer needed: no call is open, no Raft core has output
+ * left, and no transfer of leadership is under way. Also true after the node has failed. */
 bool node_is_drained(const struct node *node);
 /* Ends all open calls: with ERR_STOPPING if they were certainly not applied, else with ERR_OUTCOME_UNKNOWN.
  * From now on the node accepts no entries and no installs, so it becomes idle (node_is_idle), and can then stop. */

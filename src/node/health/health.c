@@ -79,7 +79,7 @@ struct health {
     struct disk_delays syncs, reads;
     struct samples pauses; /* of the loop; each sample is their sum in a second */
     uint64_t paused_ms;    /* that sum in this second */
-    uint64_t tick_ms;      /* when the last tick ran; 0: none has */
+    uint64_t ticked_ms;    /* when the last tick ran; 0: none has */
     struct link links[NODE_MEMBERS_MAX];
     /* How many links are cut now, and were in each recent second. The highest number counts, so that a cut which keeps
      * returning moves no leaders. It has no probation, because a healed cut must not outweigh a present fault. */
@@ -175,10 +175,10 @@ void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes)
 void health_tick(struct node *node)
 {
     struct health *health = node->health;
-    uint64_t due_ms = health->tick_ms + node->options.tick_ms;
-    if (health->tick_ms != 0 && node->now_ms > due_ms + PAUSE_MS)
+    uint64_t due_ms = health->ticked_ms + node->options.tick_ms;
+    if (health->ticked_ms != 0 && node->now_ms > due_ms + PAUSE_MS)
         health->paused_ms += node->now_ms - due_ms;
-    health->tick_ms = node->now_ms;
+    health->ticked_ms = node->now_ms;
 }
 
 void health_note_ready(struct node *node, bool is_ready)
@@ -311,7 +311,7 @@ bool health_is_unwilling(const struct node *node, node_id id)
     const struct peer *peer = node_find_peer(node, id);
     if (id == node->options.id)
         return own_fitness(node) == FITNESS_UNWILLING;
-    return peer != NULL && peer->is_unwilling;
+    return peer == NULL || fitness_of_peer(node, peer) == FITNESS_UNWILLING;
 }
 
 static bool is_sending_install(const struct group *group)

@@ -37,7 +37,8 @@ enum raft_may_lead health_may_lead(const struct group *group);
 bool health_is_well(const struct node *node, node_id id);
 /* Returns whether this node and the peer sync fast enough to end a transfer of leadership in time. */
 bool health_can_transfer(const struct node *node, const struct peer *peer);
-/* Returns whether the member, which may be this node, gives up all its leaderships, however its peers are. */
+/* Returns whether the member, which may be this node, gives up all its leaderships, however its peers are. A peer
+ * counts as unwilling unless it reports otherwise: one that refuses all requests is connected, but reports nothing. */
 bool health_is_unwilling(const struct node *node, node_id id);
 /* Returns the verdict in force. It outlasts its cause, because trust returns slowly. */
 struct node_verdict health_verdict(const struct node *node);

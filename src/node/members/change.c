@@ -624,8 +624,8 @@ static struct placement_down list_down_nodes(const struct node *node)
     return ret;
 }
 
-/* Lists the nodes that are down, or give up their leaderships: those are stopping, or have a fault such as a damaged
- * table. */
+/* Lists the nodes that do not report that they could lead: they are down, are stopping, or have a fault such as a
+ * damaged table. */
 static struct placement_down list_unreliable_nodes(const struct node *node)
 {
     struct placement_down ret = {0};
