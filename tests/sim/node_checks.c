@@ -132,6 +132,7 @@ static void check_leader(struct machine *machine, slot_id slot, const struct raf
     if (pos_is_behind(at->told.acked, own))
         at->told.acked = own;
     at->told.acked_in = status->term;
+    machine->history->has_led_alone |= status->config.voters_count == 1;
     if (at->led_term == status->term)
         return;
     at->led_term = status->term;

@@ -483,7 +483,7 @@ static enum step wait_days(struct world *world, uint64_t days)
         world->sim->old_to[slot] = world->sim->witness->slots[slot].applied;
     world_advance(world, days * DAY_MS * 1000);
 
-    /* A periodic check cannot begin beside the check of a damaged row that a read has met, and is tried again later. */
+    /* With several damaged nodes, allow time for one retry of the periodic check: it does not begin beside another job. */
     uint32_t damaged = 0;
     for (node_id id = 1; id <= world->nodes; id++)
         damaged += world->machines[id].history->is_damaged;

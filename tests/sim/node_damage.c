@@ -24,7 +24,8 @@ struct damage {
 struct disk_copy {
     struct memdisk *disk; /* owned */
     uint64_t known[WORLD_NODES_MAX + 1], known_boots[WORLD_NODES_MAX + 1], known_starts[WORLD_NODES_MAX + 1];
-    uint64_t boots; /* start counter at the time of the copy */
+    uint64_t boots;      /* start counter at the time of the copy */
+    bool may_lead_alone; /* it may be the only voter of a slot */
 };
 
 static bool family_of_name(const char *name, enum store_family *ret)
@@ -471,6 +472,7 @@ enum step verb_keep_disk(struct world *world, const struct words *words)
     machine->history->copy = alloc_zero(sizeof(*machine->history->copy));
     machine->history->copy->disk = memdisk_clone(machine->disk);
     machine->history->copy->boots = machine->boots;
+    machine->history->copy->may_lead_alone = machine->history->has_led_alone;
     memcpy(machine->history->copy->known, machine->known, sizeof(machine->known));
     memcpy(machine->history->copy->known_boots, machine->known_boots, sizeof(machine->known_boots));
     memcpy(machine->history->copy->known_starts, machine->known_starts, sizeof(machine->known_starts));
@@ -540,7 +542,8 @@ enum step verb_cut_log(struct world *world, const struct words *words)
 }
 
 /* roll-back N [force=1]: replaces the disk of N, which is down, by the copy. Its peers must
- * refuse it permanently, so it counts as a lost disk. force=1: even if a slot loses its quorum. */
+ * refuse it permanently, so it counts as a lost disk. force=1: even if a slot loses its quorum, or if the copy is
+ * the only voter of a slot. Such a copy needs no peer to lead (docs/limits.md). */
 enum step verb_roll_back(struct world *world, const struct words *words)
 {
     uint64_t id;
@@ -549,8 +552,10 @@ enum step verb_roll_back(struct world *world, const struct words *words)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (machine->node != NULL || machine->history->copy == NULL || machine->history->is_damaged ||
-        !all_would_know(world, machine) ||
-        (words_number(words, "force", 0) == 0 && (!world_may_lose_disk(world, id) || world_was_just_changed(world))))
+        !all_would_know(world, machine))
+        return STEP_NOTHING;
+    if (words_number(words, "force", 0) == 0 &&
+        (!world_may_lose_disk(world, id) || world_was_just_changed(world) || machine->history->copy->may_lead_alone))
         return STEP_NOTHING;
     world->sim->wiped_us = world->now_us;
     put_back(machine);

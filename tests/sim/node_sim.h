@@ -71,6 +71,7 @@ struct history {
     /* set by node_damage.c: it has a damaged row, or an old copy of its disk */
     bool is_damaged, was_damaged, is_rolled_back, was_wiped;
     bool must_return, has_replaced; /* node_volumes.c: the cluster may need this lost disk; it has got its id */
+    bool has_led_alone;             /* it has been the only voter of a slot */
     bool has_bad_block;             /* a block of a table went bad, and its slots are not healed yet */
     bool has_trusted_time;          /* node_time.c: its brake has a time to compare with */
     unsigned turns_without_alarm;
