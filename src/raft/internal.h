@@ -188,7 +188,7 @@ void election_count(struct raft *raft, node_id voter, bool yes);
 void replicate_all(struct raft *raft); /* adds packets for all peers to the update */
 void replicate_heartbeats(struct raft *raft);
 void replicate_tick(struct raft *raft);
-bool replicate_advance_commit(struct raft *raft);
+bool replicate_advance_commit(struct raft *raft); /* leaves a change of the members to member_after_commit */
 /* Appends entries to the leader's log, and sets their terms and indexes. */
 void replicate_append(struct raft *raft, struct raft_entry *entries, uint32_t count);
 /* Stops sending entries to the peer, and asks the driver for an install. */

@@ -201,8 +201,8 @@ void raft_persisted(struct raft *raft, uint64_t seq)
 
     /* This node's own vote and its own entries count only once they are durable (R4). */
     election_count_own_vote(raft);
-    if (raft->role == RAFT_LEADER)
-        replicate_advance_commit(raft);
+    if (replicate_advance_commit(raft))
+        member_after_commit(raft);
 
     /* Amnesia ends when the lost entries are durable again, which this write may have achieved. */
     state_try_end_amnesia(raft);
@@ -367,5 +367,16 @@ enum err raft_receive(struct raft *raft, const struct raft_packet *packet)
     if (sender_leads && another_leads)
         return ERR_IGNORED;
 
-    return dispatch(raft, packet);
+    /* A handler holds a pointer to its sender's progress record, so it must not reallocate raft->peers. */
+    const struct progress *peers = raft->peers;
+    raft_index commit = raft->commit;
+    enum err err = dispatch(raft, packet);
+    assert(peers == NULL || raft->peers == NULL || raft->peers == peers);
+
+    /* A commit can change the members, which does reallocate it. The transfer comes second, because its target also
+     * needs the entry of that change. */
+    if (raft->commit > commit)
+        member_after_commit(raft);
+    transfer_advance(raft);
+    return err;
 }

@@ -331,13 +331,9 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     bool had_lost_entries = p->amnesia || p->forgot;
     handle_reply_flags(raft, p, packet);
     bool has_recovered = had_lost_entries && !p->amnesia && !p->forgot;
-    if (!has_recovered)
-        return p;
-
-    /* The peer's entries count towards a majority again, which may commit some. A commit can change the members and
-     * reallocate raft->peers, so look the record up again. */
-    replicate_advance_commit(raft);
-    return member_peer(raft, packet->from);
+    if (has_recovered)
+        replicate_advance_commit(raft); /* its entries count towards a majority again */
+    return p;
 }
 
 /* On the leader, handles a refused APPEND. The peer lacks the entry packet->pos, which the APPEND was to follow. So
@@ -369,8 +365,7 @@ static void handle_refusal(struct raft *raft, struct progress *p, const struct r
 }
 
 /* On the leader, handles a peer's acknowledgement of the entries up to index. Resumes streaming if a probe has
- * succeeded, or if the peer no longer needs an install. Then advances the commit index, and continues a transfer of the
- * leadership that has waited for the peer to get these entries. */
+ * succeeded, or if the peer no longer needs an install. Then advances the commit index. */
 static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
 {
     bool match_grew = progress_ack(p, index);
@@ -399,7 +394,6 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
     if (match_grew) {
         replicate_advance_commit(raft);
         transfer_note_progress(raft, p);
-        transfer_advance(raft);
     }
 }
 

@@ -39,10 +39,9 @@ bool replicate_advance_commit(struct raft *raft)
 
     state_set_commit(raft, index);
 
-    /* The followers, waiting reads and a change of the configuration all depend on the commit index. */
+    /* The followers and waiting reads depend on the commit index. */
     raft->replicate_wanted = true;
     read_advance(raft);
-    member_after_commit(raft);
     return true;
 }
 
