@@ -130,8 +130,8 @@ def halted_slot(context):
     wait_until(lambda: "the slot is halted" in node.log_text(1), 60, "the slot halts")
     for path in (SECRET, SECRET + "/1"):
         expect(node.get(path + "?consistency=local")[0] >= 500, f"a halted slot answers {path}")
-    wait_until(lambda: node.get("/readyz")[0] == 503, 10, "a node whose only slot is halted is not ready")
-    expect(b"halted all slots" in node.get("/readyz?exclude=leaders")[2], "/readyz does not say why")
+    wait_until(lambda: b"halted all slots" in node.get("/readyz?exclude=leaders")[2], 10, "/readyz names the cause")
+    expect(node.get("/readyz")[0] == 503, "a node whose only slot is halted is ready")
     expect([node.get(path)[0] for path in ("/health", "/livez")] == [503, 200], "the other health checks")
     node.kill()
 
