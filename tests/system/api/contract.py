@@ -147,7 +147,7 @@ class Contract:
         shared = self.document["components"]["responses"]
         _, operations = self.find(reply.target)
         method = "get" if reply.method == "HEAD" else reply.method.lower()
-        if operations is None or method not in operations:
+        if operations is None or method not in operations or "#" in reply.target:  # a fragment reaches no operation
             check(reply.status in (400, 404, 405, 431, 501), where, "the request is not described")
             return shared["Error"]
         responses = operations[method]["responses"]
