@@ -111,10 +111,30 @@ enum step verb_return(struct world *world, const struct words *words)
     return STEP_OK;
 }
 
+static bool is_displaced_by_member(struct world *world, const struct machine *machine)
+{
+    return machine->is_away && world_is_member(world, world_at(world, machine->name)->id);
+}
+
 void world_return_needed(struct world *world)
 {
+    /* A disk that returns may displace one that has become a voter. Then the other lost disks are needed too. */
+    bool costs_a_member = false;
     for (node_id id = 1; id <= world->nodes; id++)
-        if (world->machines[id].history->must_return)
+        costs_a_member |=
+            world->machines[id].history->must_return && is_displaced_by_member(world, &world->machines[id]);
+
+    const struct members *table = world_table(world);
+    bool is_needed[WORLD_NODES_MAX + 1];
+    for (node_id id = 1; id <= world->nodes; id++) {
+        const struct machine *machine = &world->machines[id];
+        bool is_unreplaced = machine->is_away && table != NULL && members_is_live(members_find(table, id)) &&
+                             !is_displaced_by_member(world, machine);
+        is_needed[id] = machine->history->must_return || (costs_a_member && is_unreplaced);
+    }
+
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (is_needed[id])
             bring_back(&world->machines[id]);
 }
 
