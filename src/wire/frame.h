@@ -58,7 +58,7 @@ struct frame_health {
     uint8_t fitness;             /* how good a leader the sender would be; 0 is best */
     bool is_serving;             /* it is ready, and not slow */
     uint16_t syncs_ms, reads_ms; /* upper bounds for its disk */
-    uint16_t waited_ms;          /* for its disk, by work that is running or has just ended */
+    uint16_t waited_ms;          /* for its disk, by work that has not ended yet */
     uint16_t pauses_ms;          /* upper bound of the time in a second for which its loop stands still */
     uint8_t links_count;
     struct frame_link {

@@ -85,9 +85,7 @@ struct health {
      * returning moves no leaders. It has no probation, because a healed cut must not outweigh a present fault. */
     uint32_t cut_links;
     struct samples cuts;
-    uint16_t waited_ms;          /* see health_note_wait */
-    uint16_t longest_wait_ms;    /* the longest recent value of waited_ms, which the peers are told */
-    uint64_t longest_wait_at_ms; /* when it was reached */
+    uint16_t waited_ms; /* see health_note_wait */
     bool is_ready;
     uint64_t pardons; /* how often an operator has cleared the alarm */
 
@@ -389,7 +387,7 @@ void health_send(struct node *node, node_id to, struct frame_clock *clock)
     report->is_serving = health->is_ready && !node->has_begun_drain && !is_slow(node);
     report->syncs_ms = disk_bounds(&health->syncs).at_most_ms;
     report->reads_ms = disk_bounds(&health->reads).at_most_ms;
-    report->waited_ms = health->longest_wait_ms;
+    report->waited_ms = health->waited_ms;
     report->pauses_ms = window_bounds(&health->pauses).at_most_ms;
 
     static_assert((int)FRAME_LINKS_MAX >= (int)NODE_MEMBERS_MAX, "a report has room for all peers");
@@ -548,22 +546,10 @@ static bool renew_verdict(struct node *node)
     return has_changed;
 }
 
-/* A wait still counts after its end, for as long as a peer's wait that began with it is not much longer. Otherwise the
- * node whose work has the most syncs would seem to hang when all disks become slow. */
-static void update_longest_wait(struct health *health, uint64_t now_ms)
-{
-    bool has_expired = now_ms - health->longest_wait_at_ms > (VERDICT_FACTOR - 1) * (uint64_t)health->longest_wait_ms;
-    if (has_expired || health->waited_ms >= health->longest_wait_ms) {
-        health->longest_wait_ms = health->waited_ms;
-        health->longest_wait_at_ms = now_ms;
-    }
-}
-
 bool health_note_wait(struct node *node, uint64_t waited_ms)
 {
     bool was_hung = is_hung(node->health), could_not_lead = cannot_lead(node);
     node->health->waited_ms = clamp_delay(waited_ms);
-    update_longest_wait(node->health, node->now_ms);
 
     bool has_changed = is_hung(node->health) != was_hung || cannot_lead(node) != could_not_lead;
     if (has_changed)

@@ -3,7 +3,6 @@
 #include <stdio.h>
 
 #include "helpers.h"
-#include "node/health/health.h"
 #include "node/disk/background.h"
 #include "node/disk/disk.h"
 #include "node/limits.h"
@@ -983,30 +982,6 @@ START_TEST(leaders_stay_while_slot_0_has_no_majority)
 }
 END_TEST
 
-static uint16_t reported_wait_ms(struct node *node)
-{
-    struct frame_clock clock = {0};
-    health_send(node, /* to */ 2, &clock);
-    return clock.health.waited_ms;
-}
-
-/* A peer whose work began at the same time, and has three syncs instead of one, does not hang. */
-START_TEST(a_wait_for_the_disk_is_reported_after_its_end)
-{
-    enum { SYNC_MS = 1400 };
-    struct world *world = world_of(1, 1, false);
-    (void)elected(world);
-    struct node *node = world_node(world, 1);
-    (void)health_note_wait(node, SYNC_MS);
-
-    world_run(world, 2 * SYNC_MS - 200);
-    ck_assert_uint_eq(reported_wait_ms(node), SYNC_MS);
-    world_run(world, 400);
-    ck_assert_uint_eq(reported_wait_ms(node), 0);
-    world_free(world);
-}
-END_TEST
-
 START_TEST(an_old_refusal_does_not_explain_why_a_peer_is_down)
 {
     struct world *world = world_of(1, 1, false);
@@ -1042,9 +1017,9 @@ Suite *suite_handover(void)
         a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,
         a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
         leaders_stay_when_balancing_is_off, leaders_stay_while_that_of_another_slot_is_unknown,
-        leaders_stay_while_slot_0_has_no_majority, a_wait_for_the_disk_is_reported_after_its_end,
-        a_peer_that_answers_rarely_counts_as_up, an_old_refusal_does_not_explain_why_a_peer_is_down,
-        a_handover_is_no_outage, a_majority_that_is_lost_in_a_handover_is_reported_at_once,
-        a_handover_that_does_not_end_is_an_outage, a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
+        leaders_stay_while_slot_0_has_no_majority, a_peer_that_answers_rarely_counts_as_up,
+        an_old_refusal_does_not_explain_why_a_peer_is_down, a_handover_is_no_outage,
+        a_majority_that_is_lost_in_a_handover_is_reported_at_once, a_handover_that_does_not_end_is_an_outage,
+        a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
         a_command_succeeds_in_the_turn_in_which_the_leader_becomes_known);
 }
