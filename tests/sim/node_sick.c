@@ -23,6 +23,7 @@ struct sickness {
     uint64_t syncs_ms, reads_ms, pings_ms, freeze_ms, every_ms;
     bool is_cut;
     uint64_t began_us;
+    bool has_early_verdict; /* all disks are slow, and one node has noticed that before its peers */
 };
 
 static bool is_sick(const struct sickness *sickness, node_id id)
@@ -135,7 +136,7 @@ static void make_requests(struct world *world, const struct sickness *sickness, 
     machine_turn(machine);
 }
 
-static bool run_sick(struct world *world, const struct sickness *sickness, uint64_t ms)
+static bool run_sick(struct world *world, struct sickness *sickness, uint64_t ms)
 {
     for (uint64_t end_us = world->now_us + ms * 1000; world->now_us < end_us;) {
         uint64_t age_ms = (world->now_us - sickness->began_us) / 1000;
@@ -146,8 +147,11 @@ static bool run_sick(struct world *world, const struct sickness *sickness, uint6
         if (!world_run(world, STEP_MS))
             return false;
 
+        /* A node whose disk hangs cannot know that its peers' disks will too. It must learn that within NOTICE_MS. */
         node_id wronged = find_wronged(world, sickness);
-        if (wronged != 0) {
+        if (wronged != 0 && sickness->node == 0 && age_ms < NOTICE_MS && cause_of(world, wronged) == NODE_HUNG_DISK) {
+            sickness->has_early_verdict = true;
+        } else if (wronged != 0) {
             world_fail(world, "I115: node %llu is degraded for its %s, but is no worse than the others", LLU(wronged),
                        node_cause_slug(cause_of(world, wronged)));
             return false;
@@ -239,7 +243,7 @@ enum step verb_sick(struct world *world, const struct words *words)
     begin_sickness(world, &sickness);
     if (!run_sick(world, &sickness, NOTICE_MS))
         return STEP_FAILED;
-    if (sickness.node != 0)
+    if (sickness.node != 0 || sickness.has_early_verdict)
         elections = world->sim->elections;
 
     uint32_t first = world->sim->clients->count;
