@@ -31,7 +31,7 @@ static void finish(struct node *node, struct node_call *call, enum err err, stru
 struct clearing {
     struct disk_task task;
     struct node *node;
-    enum err err;
+    enum err err; /* the call's result: of the clearing, or of a failed write */
     struct why why;
 };
 
@@ -41,7 +41,12 @@ static enum err save_clearing(struct disk_task *task, struct store_batch *batch,
     (void)batch;
     (void)why;
     struct clearing *clearing = CONTAINER_OF(task, struct clearing, task);
-    clearing->err = alarm_save(clearing->node, &clearing->why);
+    struct why failure = {.err = OK};
+    enum err err = alarm_save(clearing->node, &failure);
+    if (err != OK) {
+        clearing->err = err;
+        clearing->why = failure;
+    }
     return OK;
 }
 
@@ -70,11 +75,11 @@ static void clear_alarm(struct node *node, struct node_call *call, struct bytes 
         return;
     }
 
-    /* Other alarms do not wait for the disk, which may be the very cause of the alarm. */
+    /* An alarm that is not raised waits for the disk too, because an earlier clearing may not be durable yet. The kinds
+     * that are never saved do not wait: the disk may be their very cause. */
     struct why why = {.err = OK};
-    bool was_saved = alarm_is_saved(node, kind);
     enum err err = node_clear_alarm(node, kind, &why);
-    if (err != OK || !was_saved) {
+    if (err == ERR_CONFLICT || !alarm_is_kept(kind)) {
         finish(node, call, err, BYTES_NONE, &why);
         return;
     }
@@ -82,6 +87,8 @@ static void clear_alarm(struct node *node, struct node_call *call, struct bytes 
     struct clearing *clearing = alloc_zero(sizeof(*clearing));
     clearing->task = (struct disk_task){.run = save_clearing, .done = on_clearing_saved, .forget = free_clearing};
     clearing->node = node;
+    clearing->err = err;
+    clearing->why = why;
     call->priv.id = (uintptr_t)clearing;
     waiter_pend(node, call);
     disk_add_task(node, NODE_DISK_WRITE, &clearing->task);

@@ -38,6 +38,14 @@ static bool is_well_formed(const struct node *node, const struct node_call *call
     return has_command(call->kind) == (call->command != NULL);
 }
 
+static bool clears_alarm(const struct node_call *call)
+{
+    if (call->kind != NODE_CALL_QUESTION)
+        return false;
+    struct reader reader = reader_of(blob_bytes(call->command));
+    return reader_u8(&reader) == NODE_QUESTION_CLEAR_ALARM;
+}
+
 /* Returns OK if the call may start: it is well formed, and this node is in a state to serve it. Otherwise frees
  * call->command. Thread: any */
 static enum err check_call(const struct node *node, struct node_call *call, struct why *why)
@@ -47,7 +55,11 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return refuse(call, ERR_STOPPING, /* text */ NULL, why);
 
-    /* A node that the cluster does not accept refuses all calls, with the two exceptions below. */
+    /* A node lists its alarms in every state, so it must also clear them in every state. */
+    if (clears_alarm(call))
+        return OK;
+
+    /* A node that the cluster does not accept refuses all other calls, with the two exceptions below. */
     enum err err = node_rejection(node);
 
     /* The cluster rejects this node because its data directory is not the one with which it joined, for example

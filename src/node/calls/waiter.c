@@ -167,7 +167,10 @@ static void end_at_deadline(struct node *node, struct node_call *call)
         waiter_finish(node, call, ERR_BUSY, "the rows that the request needs were not read before the deadline");
         return;
     case WAITER_PENDING:
-        waiter_finish(node, call, ERR_TIMEOUT, "the deadline passed");
+        if (call->kind == NODE_CALL_QUESTION) /* it clears an alarm */
+            waiter_finish(node, call, ERR_OUTCOME_UNKNOWN, "the deadline passed before the disk had saved the change");
+        else
+            waiter_finish(node, call, ERR_TIMEOUT, "the deadline passed");
         return;
     case WAITER_APPLYING:
         waiter_finish(node, call, ERR_TOO_STALE, "the deadline passed");

@@ -37,6 +37,12 @@ const char *node_alarm_slug(enum node_alarm_kind kind)
     return kinds[kind].slug;
 }
 
+bool alarm_is_kept(enum node_alarm_kind kind)
+{
+    assert(kind < NODE_ALARM_KINDS);
+    return kinds[kind].is_kept;
+}
+
 struct alarms {
     struct mutex lock;
     struct node_alarm list[NODE_ALARM_KINDS]; /* under lock; count 0: not raised */

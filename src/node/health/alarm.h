@@ -20,6 +20,7 @@ void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *forma
  * for a condition that is checked periodically, and call alarm_end when the condition is over. */
 void alarm_hold(struct node *node, enum node_alarm_kind kind, const char *format, ...) PRINTF_LIKE(3, 4);
 bool alarm_is_raised(struct node *node, enum node_alarm_kind kind);
+bool alarm_is_kept(enum node_alarm_kind kind); /* whether alarm_raise makes this kind survive a restart */
 /* Whether alarm_raise has raised an alarm of a kind that stays until an operator clears it. */
 bool alarm_is_saved(struct node *node, enum node_alarm_kind kind);
 /* Ends an alarm whose condition is over, unless alarm_is_saved. */

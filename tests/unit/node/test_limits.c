@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "helpers.h"
 #include "node/health/alarm.h"
+#include "node/members/state.h"
 #include "node/state/node_state.h"
 
 #include <stdio.h>
@@ -690,6 +691,18 @@ START_TEST(a_cleared_alarm_stays_cleared_after_a_crash)
     world_crash(world, 1, MEMDISK_KEEP_ALL);
     test_start(world, 1);
     ck_assert(!test_alarm(world, 1, NODE_ALARM_NODE_REPLACED, &alarm));
+
+    /* While the disk hangs, neither a clearing nor its retry claims that the alarm is gone. A removed node takes both. */
+    alarm_raise(world_node(world, 1), NODE_ALARM_NODE_REPLACED, "replaced");
+    world_run(world, 2500);
+    rejection_set_removed(world_node(world, 1), "removed");
+    world->machines[1].is_disk_stalled = true;
+    for (int i = 0; i < 2; i++) {
+        ck_assert_int_eq(test_call_job(world, 1, &call, 1, NODE_QUESTION_CLEAR_ALARM, "node_replaced", 500), OK);
+        test_wait(world, &call, 1000);
+        ck_assert_int_eq(call.call.err, ERR_OUTCOME_UNKNOWN);
+        test_call_done(&call);
+    }
     world_free(world);
 }
 END_TEST
