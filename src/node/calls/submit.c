@@ -69,7 +69,7 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
         return OK;
 
     /* A backup was restored while the original cluster still exists. The two clusters must not both serve, so this node
-     * has stopped serving and raised an alarm. Allow QUESTION calls: the operator needs them to list and clear alarms. */
+     * has stopped serving and raised an alarm. Allow QUESTION calls: the operator needs them to list the alarms. */
     if (err == ERR_REPLACED && call->kind == NODE_CALL_QUESTION)
         return OK;
     if (err != OK)
