@@ -118,9 +118,9 @@ enum err rows_find_at_or_before(struct channel_rows rows, uint64_t seq, struct s
 }
 
 /* ---- testing ascending seqs with one iterator --------------------------------------------------- */
-static void begin_pass(struct deleted_ranges *ret, struct store_iter *iter)
+static void begin_pass(struct deleted_ranges *ret, struct channel_rows rows, struct store_iter *iter)
 {
-    *ret = (struct deleted_ranges){.iter = iter};
+    *ret = (struct deleted_ranges){.iter = iter, .row_last_seq = rows.row->last_seq};
     ret->has_current = store_iter_next(ret->iter);
     if (ret->has_current)
         ret->current = *store_iter_deleted_row(ret->iter);
@@ -128,14 +128,25 @@ static void begin_pass(struct deleted_ranges *ret, struct store_iter *iter)
 
 void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, struct range range)
 {
-    begin_pass(ret, rows_iter_deleted(rows, range.start, range.end, /* descending */ false));
+    begin_pass(ret, rows, rows_iter_deleted(rows, range.start, range.end, /* descending */ false));
 }
 
 void deleted_ranges_open_at_message(struct deleted_ranges *ret, struct channel_rows rows, struct range range)
 {
     struct store_iter *iter = rows_iter_deleted(rows, range.start, range.end, /* descending */ false);
     store_iter_expect_message_at_start(iter);
-    begin_pass(ret, iter);
+    begin_pass(ret, rows, iter);
+}
+
+/* Called for seqs that have no message. Adjacent ranges are always merged, so one deleted range must cover them all. */
+static void expect_deleted(struct deleted_ranges *deleted_ranges, uint64_t start, uint64_t end)
+{
+    start = MAX(start, 1);
+    if (start > end || deleted_ranges->iter == NULL)
+        return;
+
+    bool is_deleted = deleted_ranges_has(deleted_ranges, start) && deleted_ranges->current.end >= end;
+    deleted_ranges->has_lost_message |= !is_deleted;
 }
 
 bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct store_iter *messages, uint64_t *seq)
@@ -144,9 +155,14 @@ bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct s
     if (deleted_ranges_has(deleted_ranges, *seq) && deleted_ranges->current.end - *seq >= STEPS_MAX)
         store_iter_seek(messages, deleted_ranges->current.end + 1);
 
-    if (!store_iter_next(messages))
+    if (!store_iter_next(messages)) {
+        expect_deleted(deleted_ranges, *seq, deleted_ranges->row_last_seq);
         return false;
-    *seq = store_iter_number(messages) + 1;
+    }
+
+    uint64_t found_seq = store_iter_number(messages);
+    expect_deleted(deleted_ranges, *seq, found_seq - 1);
+    *seq = found_seq + 1;
     return true;
 }
 
@@ -170,6 +186,8 @@ bool deleted_ranges_has(struct deleted_ranges *deleted_ranges, uint64_t seq)
 enum err deleted_ranges_close(struct deleted_ranges *deleted_ranges)
 {
     enum err err = store_iter_done(deleted_ranges->iter);
+    if (err == OK && deleted_ranges->has_lost_message)
+        err = ERR_NOT_FOUND;
     *deleted_ranges = (struct deleted_ranges){0};
     return err;
 }

@@ -57,6 +57,8 @@ struct deleted_ranges {
     struct store_iter *iter; /* owned; NULL: the channel has no deleted range to visit */
     bool has_current;        /* false: the pass has ended */
     struct row_deleted current;
+    uint64_t row_last_seq; /* last_seq of the channel row */
+    bool has_lost_message; /* deleted_ranges_next_message has passed a seq that is neither stored nor deleted */
 };
 
 /* Starts an ascending pass over the deleted ranges that overlap range. End it with deleted_ranges_close. */
@@ -65,13 +67,17 @@ void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, s
 void deleted_ranges_open_at_message(struct deleted_ranges *ret, struct channel_rows rows, struct range range);
 /* Like store_iter_next for `messages`, an ascending iterator of the channel's messages, but it seeks past deleted
  * ranges. The function keeps in *seq the lowest seq that can come next. Initialize *seq to the lower bound of
- * `messages`. */
+ * `messages`, which must have no upper bound.
+ *
+ * A missing row does not prove a delete: this replica may have lost a message that the others still have. So each seq
+ * that is passed must be in a deleted range, or deleted_ranges_close fails. */
 bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct store_iter *messages, uint64_t *seq);
 /* Moves `current` to the first deleted range that ends at seq or later. False: there is none. seq must not decrease. */
 bool deleted_ranges_advance_to(struct deleted_ranges *deleted_ranges, uint64_t seq);
 /* Calls deleted_ranges_advance_to, and returns whether seq is deleted. */
 bool deleted_ranges_has(struct deleted_ranges *deleted_ranges, uint64_t seq);
-/* Errors: as store_iter_done. The results of the functions above are only valid if this returns OK. */
+/* The results of the functions above are only valid if this returns OK. Errors: as store_iter_done, and ERR_NOT_FOUND
+ * if deleted_ranges_next_message has passed a lost message. */
 MUST_USE enum err deleted_ranges_close(struct deleted_ranges *deleted_ranges);
 
 #endif

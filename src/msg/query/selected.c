@@ -43,13 +43,17 @@ static struct store_iter *skip_damage_if_query_asks(const struct selected_search
     return iter;
 }
 
-/* Closes an iterator. With skips_damaged, a damaged row is noted in the answer, and is no error. */
-static enum err close_iter_allowing_damage(const struct selected_search *walk, struct store_iter *iter)
+/* Returns err. But with skips_damaged, ERR_CORRUPT is noted in the answer, and is no error. */
+static enum err allow_damage(const struct selected_search *walk, enum err err)
 {
-    enum err err = store_iter_done(iter);
     bool is_skipped = err == ERR_CORRUPT && walk->query->skips_damaged;
     walk->ret->has_damage |= is_skipped;
     return is_skipped ? OK : err;
+}
+
+static enum err close_iter_allowing_damage(const struct selected_search *walk, struct store_iter *iter)
+{
+    return allow_damage(walk, store_iter_done(iter));
 }
 
 /* Whether the query has reached its limit on examined rows, selected messages or bytes. */
@@ -129,8 +133,9 @@ static void add_channel(struct selected_search *walk, struct msg_selected_channe
     ret->channels = walk->channels;
 }
 
-/* Opens the deleted ranges of a channel from seq on. They only let the search jump over deleted messages, which is
- * faster. So if the channel row is missing or damaged, *ret has no ranges, and that is no error. */
+/* Opens the deleted ranges of a channel from seq on. They let the search jump over deleted messages, and notice a lost
+ * one. It finds all stored messages without them. So if the channel row is missing or damaged, *ret has no ranges, and
+ * that is no error. */
 static enum err open_deleted_ranges(const struct selected_search *walk, struct channel name, uint64_t seq,
                                     struct deleted_ranges *ret)
 {
@@ -193,10 +198,15 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     if (channel.count > 0)
         add_channel(walk, channel);
 
-    /* Ignore damage (ERR_CORRUPT) in the deleted ranges, because the answer is correct without them. */
     err = close_iter_allowing_damage(walk, iter);
     enum err ranges_err = deleted_ranges_close(&deleted_ranges);
-    return err == OK && ranges_err != ERR_CORRUPT ? ranges_err : err;
+    if (err != OK)
+        return err;
+
+    /* A lost message may be a selected one, so it counts as a damaged row. A damaged deleted range hides no message. */
+    if (ranges_err == ERR_NOT_FOUND)
+        return allow_damage(walk, ERR_CORRUPT);
+    return ranges_err == ERR_CORRUPT ? OK : ranges_err;
 }
 
 /* Serves the dry run of a delete job with forget_channels, which also removes empty channels. A legal hold prevents

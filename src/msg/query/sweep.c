@@ -188,7 +188,9 @@ static enum err strike_out_seen_senders(struct step *step, bool *ret_is_at_end)
     step->work += 2 * LOOKUP_WORK; /* for the two iterators */
 
     enum err err = store_iter_done(iter), ranges_err = deleted_ranges_close(&deleted);
-    return err == OK ? ranges_err : err;
+    if (err == OK)
+        err = ranges_err == ERR_NOT_FOUND ? ERR_CORRUPT : ranges_err; /* a lost message is damage too */
+    return err;
 }
 
 /* ---- stage 3: the commands -------------------------------------------------------------------- */

@@ -461,6 +461,32 @@ START_TEST(a_damaged_message_keeps_all_senders_of_its_channel)
 }
 END_TEST
 
+START_TEST(a_lost_message_keeps_all_senders_of_its_channel)
+{
+    for (int later_messages = 0; later_messages <= 1; later_messages++) {
+        /* Ann's second message disappears from this replica, and no checksum shows it. */
+        struct rig rig = {0};
+        begin(&rig);
+        uint64_t lost_seq = send_as(&rig, "ann");
+        send_and_delete(&rig, "bob");
+        for (int i = 0; i < later_messages; i++)
+            send_as(&rig, "bob");
+        rig_flush(&rig);
+
+        struct store_batch *batch = store_batch_new(rig.store);
+        store_remove_messages(batch, room_slot(), channel_of(room), lost_seq, lost_seq);
+        ck_assert_ok(store_write(rig.store, batch, /* sync */ false, why));
+        store_batch_free(batch);
+
+        struct swept swept = sweep(&rig, WINDOW);
+
+        ck_assert(swept.has_damage);
+        ck_assert_uint_eq(swept.names, 0);
+        rig_close(&rig);
+    }
+}
+END_TEST
+
 enum { CHANNELS = 7, USERS = 30 };
 
 struct crowd {
@@ -586,5 +612,6 @@ Suite *suite_senders(void)
                       a_name_in_the_channel_id_keeps_the_row, a_delta_has_marks_and_removals,
                       a_repeated_step_leaves_out_who_is_erased_or_back,
                       a_damaged_message_keeps_all_senders_of_its_channel,
+                      a_lost_message_keeps_all_senders_of_its_channel,
                       a_sweep_finds_exactly_the_departed_with_any_window, a_large_slot_is_swept_in_steps);
 }
