@@ -18,12 +18,19 @@
 enum { SLOT = 1, DELETES = 12 };
 #define ROOM channel_of(2, "room")
 
-/* Opens a store that has the messages 1 to DELETES in a table. */
+static size_t wal_bytes(const struct fixture *f)
+{
+    return rocks_wal_bytes(rocks_of(f->store->engine));
+}
+
+/* Opens a store that has the messages 1 to DELETES in a table, and an empty write-ahead log. */
 static void open_with_messages(struct fixture *f, int engine)
 {
     fixture_open(f, engine);
     put_messages(f, SLOT, ROOM, 1, DELETES);
     assert_ok(store_flush(f->store, &f->why));
+    if (engine == ON_ROCKS)
+        unit_wait_for(wal_bytes(f) == 0); /* RocksDB deletes the old file in the background */
 }
 
 /* Applies log entry n, which deletes message n. */
@@ -296,15 +303,9 @@ static void split_file(struct wal *wal, size_t at)
     assert_ok(file_write_atomic(wal->paths[new], buf_bytes(&wal->contents[new]), 0600, NULL));
 }
 
-static size_t wal_bytes(const struct fixture *f)
-{
-    return rocks_wal_bytes(rocks_of(f->store->engine));
-}
-
 /* Applies all deletes. Batch n, that of the n-th delete, ends at ret_ends[n] in the write-ahead log. */
 static void apply_all_deletes(struct fixture *f, uint64_t synced, size_t ret_ends[DELETES + 1])
 {
-    unit_wait_for(wal_bytes(f) == 0); /* after a flush, RocksDB deletes the old file in the background */
     ret_ends[0] = 0;
     for (uint64_t n = 1; n <= DELETES; n++) {
         apply_delete(f, n, n == synced);
