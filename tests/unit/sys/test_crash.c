@@ -5,6 +5,7 @@
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -266,7 +267,14 @@ static __attribute__((noinline)) void abort_with_damaged_stack(void)
 START_TEST(a_report_that_fails_does_not_change_the_end)
 {
     void (*const acts[])(void) = {abort_with_full_stderr, abort_with_closed_stderr, abort_with_damaged_stack};
+    const char *emulator = getenv("EMULATOR");
+    bool is_emulated = emulator != NULL && emulator[0] != '\0';
     for (size_t i = 0; i < ARRAY_LEN(acts); i++) {
+        if (acts[i] == abort_with_full_stderr && is_emulated) {
+            printf("SKIP abort_with_full_stderr: QEMU writes its own line to stderr at the end, and would block\n");
+            continue;
+        }
+
         int number = crash_in(acts[i]);
         if (number != 0)
             ck_assert_int_eq(number, SIGABRT);
