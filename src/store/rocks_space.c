@@ -109,6 +109,29 @@ static bool may_compact(struct rocks *rocks)
     return rocks_has_space(rocks, all_compaction_space_needed(rocks));
 }
 
+/* rocksdb_enable_file_deletions has lost its parameter `force` in version 9. The C API has no macro for the version, so
+ * enable_file_deletions chooses by the type of the function. */
+typedef void enable_with_force(rocksdb_t *db, unsigned char force, char **error);
+typedef void enable_without_force(rocksdb_t *db, char **error);
+
+static void call_with_force(enable_with_force *enable, rocksdb_t *db, char **error)
+{
+    enable(db, /* force */ 0, error);
+}
+
+static void call_without_force(enable_without_force *enable, rocksdb_t *db, char **error)
+{
+    enable(db, error);
+}
+
+/* Undoes one rocksdb_disable_file_deletions. After the last one, it deletes the files that have become obsolete. */
+static void enable_file_deletions(rocksdb_t *db, char **error)
+{
+    _Generic(&rocksdb_enable_file_deletions,
+        enable_with_force *: call_with_force,
+        enable_without_force *: call_without_force)(rocksdb_enable_file_deletions, db, error);
+}
+
 bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t count, const char *const *names,
                        const char *const *values)
 {
@@ -116,7 +139,15 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
     if (free_bytes(rocks) < OPTION_CHANGE_BYTES)
         return false;
 
-    rocksdb_set_options_cf(rocks->db, rocks->handles[cf], (int)count, names, values, &error);
+    /* The change begins a new MANIFEST. If that fails, RocksDB can take the old one for obsolete although CURRENT still
+     * names it, and deleting it would lose the database. After a failed flush or compaction RocksDB itself stops
+     * deleting files, but not after this call. So files may be deleted again only if it has succeeded. */
+    rocksdb_disable_file_deletions(rocks->db, &error);
+    if (error == NULL)
+        rocksdb_set_options_cf(rocks->db, rocks->handles[cf], (int)count, names, values, &error);
+    if (error == NULL)
+        enable_file_deletions(rocks->db, &error);
+
     if (error != NULL) {
         atomic_store(&rocks->has_background_failure, true); /* store_poll reports it */
         rocksdb_free(error);

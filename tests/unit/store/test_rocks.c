@@ -521,6 +521,51 @@ START_TEST(indexes_and_filters_are_inside_the_cache)
 }
 END_TEST
 
+/* RocksDB switches to a new MANIFEST by writing NUMBER.dbtmp, and renaming it to CURRENT. Directories with these names
+ * make that fail. */
+static void block_manifest_switch(const struct fixture *f, bool is_blocked)
+{
+    for (int number = 1; number <= 200; number++) {
+        char path[700];
+        snprintf(path, sizeof(path), "%s/db/%06d.dbtmp", f->dir, number);
+        ck_assert_int_eq(is_blocked ? mkdir(path, 0700) : rmdir(path), 0);
+    }
+}
+
+static void disable_compactions(struct rocks *rocks, const char *value)
+{
+    const char *const name = "disable_auto_compactions";
+    mutex_lock(&rocks->space.options_lock);
+    ck_assert(rocks_set_options(rocks, ROCKS_DEFAULT, 1, &name, &value));
+    mutex_unlock(&rocks->space.options_lock);
+}
+
+/* As in a start that runs out of file descriptors: the change of options fails, but starts a compaction. The close
+ * aborts that compaction, which then removes obsolete files. The test runs several times, because the compaction can
+ * end first. */
+START_TEST(a_failed_change_of_options_keeps_the_manifest)
+{
+    enum { TABLES = 8, MESSAGES = 50000 };
+    struct fixture f;
+    fixture_open(&f, ON_ROCKS);
+    struct rocks *rocks = rocks_of(f.store->engine);
+    disable_compactions(rocks, "true");
+    for (int i = 0; i < TABLES; i++) {
+        put_messages(&f, 1, channel_of(2, "room"), 1, MESSAGES);
+        assert_ok(store_flush(f.store, &f.why));
+    }
+
+    block_manifest_switch(&f, true);
+    disable_compactions(rocks, "false");
+    unit_wait_for(rocks_property(rocks, "rocksdb.num-running-compactions") + rocks_background_errors(rocks) > 0);
+    fixture_close(&f);
+
+    block_manifest_switch(&f, false);
+    ck_assert_msg(fixture_try(&f) == OK, "%s", f.why.text);
+    fixture_done(&f);
+}
+END_TEST
+
 Suite *suite_rocks(void)
 {
     Suite *suite =
@@ -529,6 +574,10 @@ Suite *suite_rocks(void)
                    an_interrupted_restore_cannot_be_opened, a_thread_that_must_not_wait_reads_only_what_is_in_memory,
                    a_sleep_between_reads_is_no_slow_disk, files_are_avoided_only_while_slow_reads_take_much_of_the_time,
                    a_thread_that_must_not_wait_reads_no_index);
+    TCase *loops = tcase_create("rocks, loops");
+    tcase_set_timeout(loops, 60);
+    tcase_add_loop_test(loops, a_failed_change_of_options_keeps_the_manifest, 0, 3);
+    suite_add_tcase(suite, loops);
     TCase *forking = tcase_create("rocks, forking");
     tcase_set_timeout(forking, 60);
     tcase_add_loop_test(forking, killed_writer_loses_nothing_acknowledged, 0, 5);
