@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import ssl
+import time
 
 from tests.lib import BUILD, NEXT, PATIENCE, check, equal, free_port, wait_until
 from tests.lib.guides import YOURS, blocks_of
@@ -233,6 +234,7 @@ def sick_node(life):
         slots = others[0].insist("GET", "/v1/slots", expect=200).json["slots"]
         return sum(slot["leader"] == member for slot in slots)
 
+    began = time.monotonic()
     with life.day("a node falls sick"):
         life.faults.end_probations()
         life.faults.is_recent = False
@@ -247,6 +249,7 @@ def sick_node(life):
     with life.day("the node is repaired"):
         site.proxy.heal()
         wait_until(lambda: node.is_ready("/readyz"), TRUST_S, "it is trusted again", 0.5)
+        life.faults.note_slow_links(began)
 
 
 def read_an_old_backup(life):

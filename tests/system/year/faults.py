@@ -9,6 +9,8 @@ from tests.lib.faults import Strace
 from .machines import SLOTS
 from .model import LIMIT_S
 
+POLL_PAUSE_FACTOR = 20  # as in src/node/upkeep/job_poll.c
+
 
 class Faults:
     def __init__(self, life):
@@ -25,6 +27,7 @@ class Faults:
         ]
         self.deck = None
         self.is_recent = False  # a fault since the last audit may have left a node on probation
+        self.polls_resume_at = 0  # by time.monotonic()
 
     def add_disk_faults(self):
         """Raises Skip where strace cannot attach."""
@@ -88,7 +91,16 @@ class Faults:
         self.spoil_links(cut=True)
 
     def lag(self):
+        began = time.monotonic()
         self.spoil_links(delay=self.random.uniform(0.02, 0.3))
+        self.note_slow_links(began)
+
+    def note_slow_links(self, began):
+        """Links were slow from `began` until now. Before a node removes old records, it polls all slots. Then it pauses
+        in proportion to the time that this took, counting at most a second for each slot. Its minutes are months here.
+        """
+        now = time.monotonic()
+        self.polls_resume_at = max(self.polls_resume_at, now + POLL_PAUSE_FACTOR * min(now - began, SLOTS))
 
     # ---- disks -----------------------------------------------------------------------------------
     def break_disk(self, inject):
