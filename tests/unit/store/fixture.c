@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "store/internal.h"
+#include "sys/file.h"
 
 void fixture_prepare(struct fixture *f, int engine)
 {
@@ -160,4 +161,16 @@ int __wrap_fsync(int fd)
 {
     fixture_syncs++;
     return __real_fsync(fd);
+}
+
+_Atomic uint64_t fixture_free_bytes;
+__typeof__(file_disk_of) __real_file_disk_of, __wrap_file_disk_of;
+
+enum err __wrap_file_disk_of(const char *path, struct file_disk *ret, struct why *why)
+{
+    enum err err = __real_file_disk_of(path, ret, why);
+    uint64_t free_bytes = fixture_free_bytes;
+    if (free_bytes != 0)
+        ret->free_bytes = free_bytes;
+    return err;
 }

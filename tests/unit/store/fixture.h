@@ -33,6 +33,9 @@ void fixture_write(struct fixture *f, bool sync);
 /* Stores raw bytes as a row, without encoding them. */
 void fixture_put_raw(struct fixture *f, enum store_family family, struct bytes key, struct bytes value);
 
+/* If this is not 0, the store takes it for the free space of its disk. */
+extern _Atomic uint64_t fixture_free_bytes;
+
 /* Creates a suite that runs each test with both engines. */
 Suite *fixture_suite(const char *name, const TTest *const tests[], size_t count);
 #define BOTH_SUITE(name, ...)                                                                                          \

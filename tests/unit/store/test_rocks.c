@@ -540,24 +540,60 @@ static void disable_compactions(struct rocks *rocks, const char *value)
     mutex_unlock(&rocks->space.options_lock);
 }
 
-/* As in a start that runs out of file descriptors: the change of options fails, but starts a compaction. The close
- * aborts that compaction, which then removes obsolete files. The test runs several times, because the compaction can
- * end first. */
-START_TEST(a_failed_change_of_options_keeps_the_manifest)
+/* Opens a store in which a compaction is due, but compactions are disabled. That compaction takes a while. But it can
+ * still end before a test has seen it, so such a test runs several times. */
+static struct rocks *open_before_compaction(struct fixture *f)
 {
     enum { TABLES = 8, MESSAGES = 50000 };
-    struct fixture f;
-    fixture_open(&f, ON_ROCKS);
-    struct rocks *rocks = rocks_of(f.store->engine);
+    fixture_open(f, ON_ROCKS);
+    struct rocks *rocks = rocks_of(f->store->engine);
     disable_compactions(rocks, "true");
     for (int i = 0; i < TABLES; i++) {
-        put_messages(&f, 1, channel_of(2, "room"), 1, MESSAGES);
-        assert_ok(store_flush(f.store, &f.why));
+        put_messages(f, 1, channel_of(2, "room"), 1, MESSAGES);
+        assert_ok(store_flush(f->store, &f->why));
     }
+    return rocks;
+}
+
+static bool is_compacting(struct rocks *rocks)
+{
+    return rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
+}
+
+static uint64_t table_bytes(struct rocks *rocks)
+{
+    return rocks_property(rocks, "rocksdb.live-sst-files-size");
+}
+
+/* The rows fit on the disk, and so does the compaction, but not both. */
+START_TEST(rows_leave_the_space_of_a_running_compaction)
+{
+    enum { RESERVE_BYTES = 8 << 20, ROWS_BYTES = 100 << 20, SPARE_BYTES = 64 << 10 };
+    struct fixture f;
+    struct rocks *rocks = open_before_compaction(&f);
+    uint64_t bytes_before = table_bytes(rocks);
+    fixture_free_bytes = RESERVE_BYTES + rocks_flush_bytes(rocks) + 2 * ROWS_BYTES + SPARE_BYTES;
+    ck_assert(store_has_space(f.store, ROWS_BYTES));
+
+    disable_compactions(rocks, "false");
+    unit_wait_for(is_compacting(rocks) || table_bytes(rocks) < bytes_before);
+    ck_assert(!store_has_space(f.store, ROWS_BYTES) || table_bytes(rocks) < bytes_before /* it has ended */);
+
+    fixture_free_bytes = 0;
+    fixture_done(&f);
+}
+END_TEST
+
+/* As in a start that runs out of file descriptors: the change of options fails, but starts a compaction. The close
+ * aborts that compaction, which then removes obsolete files. */
+START_TEST(a_failed_change_of_options_keeps_the_manifest)
+{
+    struct fixture f;
+    struct rocks *rocks = open_before_compaction(&f);
 
     block_manifest_switch(&f, true);
     disable_compactions(rocks, "false");
-    unit_wait_for(rocks_property(rocks, "rocksdb.num-running-compactions") + rocks_background_errors(rocks) > 0);
+    unit_wait_for(is_compacting(rocks) || rocks_background_errors(rocks) > 0);
     fixture_close(&f);
 
     block_manifest_switch(&f, false);
@@ -575,7 +611,8 @@ Suite *suite_rocks(void)
                    a_sleep_between_reads_is_no_slow_disk, files_are_avoided_only_while_slow_reads_take_much_of_the_time,
                    a_thread_that_must_not_wait_reads_no_index);
     TCase *loops = tcase_create("rocks, loops");
-    tcase_set_timeout(loops, 60);
+    tcase_set_timeout(loops, 300);
+    tcase_add_loop_test(loops, rows_leave_the_space_of_a_running_compaction, 0, 3);
     tcase_add_loop_test(loops, a_failed_change_of_options_keeps_the_manifest, 0, 3);
     suite_add_tcase(suite, loops);
     TCase *forking = tcase_create("rocks, forking");

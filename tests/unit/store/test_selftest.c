@@ -18,14 +18,12 @@ static const char *const complaints[FLAWS] = {[NO_COUNTERS] = "performance count
                                               [ONE_MANIFEST] = "in the file MANIFEST-"};
 
 static _Atomic enum flaw flaw = NO_FLAW;
-static atomic_bool is_disk_full;
 
 #define WRAPPED(name) __typeof__(name) __real_##name, __wrap_##name
 WRAPPED(rocksdb_perfcontext_metric);
 WRAPPED(rocks_visit_range_tombstones);
 WRAPPED(rocksdb_compact_range_cf_opt);
 WRAPPED(rocksdb_get_options_from_string);
-WRAPPED(file_disk_of);
 
 uint64_t __wrap_rocksdb_perfcontext_metric(rocksdb_perfcontext_t *counters, int metric)
 {
@@ -54,14 +52,6 @@ void __wrap_rocksdb_get_options_from_string(const rocksdb_options_t *base, const
     __real_rocksdb_get_options_from_string(base, string, ret, ret_error);
     if (flaw == ONE_MANIFEST)
         rocksdb_options_set_max_manifest_file_size(ret, 1 << 30);
-}
-
-enum err __wrap_file_disk_of(const char *path, struct file_disk *ret, struct why *why)
-{
-    enum err err = __real_file_disk_of(path, ret, why);
-    if (is_disk_full)
-        ret->free_bytes = 4 << 20; /* the least with which a node starts */
-    return err;
 }
 
 static bool has_scratch(const struct fixture *f)
@@ -134,12 +124,12 @@ START_TEST(on_a_full_disk_the_store_opens_and_owes_the_test)
     leave_scratch(&f);
 
     flaw = NO_COUNTERS;
-    is_disk_full = true;
+    fixture_free_bytes = STORE_START_FREE_BYTES;
     fixture_reopen(&f);
     ck_assert(!has_scratch(&f));
     assert_err(purge_once(&f), ERR_DISK_FULL);
 
-    is_disk_full = false;
+    fixture_free_bytes = 0;
     assert_err(purge_once(&f), ERR_NOT_SUPPORTED);
     flaw = NO_FLAW;
     fixture_done(&f);
