@@ -532,11 +532,11 @@ static void block_manifest_switch(const struct fixture *f, bool is_blocked)
     }
 }
 
-static void disable_compactions(struct rocks *rocks, const char *value)
+static void disable_compactions(struct rocks *rocks, enum rocks_column_family cf, const char *value)
 {
     const char *const name = "disable_auto_compactions";
     mutex_lock(&rocks->space.options_lock);
-    ck_assert(rocks_set_options(rocks, ROCKS_DEFAULT, 1, &name, &value));
+    ck_assert(rocks_set_options(rocks, cf, 1, &name, &value));
     mutex_unlock(&rocks->space.options_lock);
 }
 
@@ -547,7 +547,8 @@ static struct rocks *open_before_compaction(struct fixture *f)
     enum { TABLES = 8, MESSAGES = 50000 };
     fixture_open(f, ON_ROCKS);
     struct rocks *rocks = rocks_of(f->store->engine);
-    disable_compactions(rocks, "true");
+    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
+        disable_compactions(rocks, cf, "true");
     for (int i = 0; i < TABLES; i++) {
         put_messages(f, 1, channel_of(2, "room"), 1, MESSAGES);
         assert_ok(store_flush(f->store, &f->why));
@@ -575,7 +576,7 @@ START_TEST(rows_leave_the_space_of_a_running_compaction)
     fixture_free_bytes = RESERVE_BYTES + rocks_flush_bytes(rocks) + 2 * ROWS_BYTES + SPARE_BYTES;
     ck_assert(store_has_space(f.store, ROWS_BYTES));
 
-    disable_compactions(rocks, "false");
+    disable_compactions(rocks, ROCKS_DEFAULT, "false");
     unit_wait_for(is_compacting(rocks) || table_bytes(rocks) < bytes_before);
     ck_assert(!store_has_space(f.store, ROWS_BYTES) || table_bytes(rocks) < bytes_before /* it has ended */);
 
@@ -592,7 +593,7 @@ START_TEST(a_failed_change_of_options_keeps_the_manifest)
     struct rocks *rocks = open_before_compaction(&f);
 
     block_manifest_switch(&f, true);
-    disable_compactions(rocks, "false");
+    disable_compactions(rocks, ROCKS_DEFAULT, "false");
     unit_wait_for(is_compacting(rocks) || rocks_background_errors(rocks) > 0);
     fixture_close(&f);
 
