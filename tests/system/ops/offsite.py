@@ -183,10 +183,9 @@ def test_damaged_newest(cluster):
     """the newest full backup cannot be read, and then the differential one; the others still give what they have"""
     node, path = cluster.node(1), "/v1/channels/2/damaged/messages"
 
-    def restored(*words):
-        out = site.run(
-            "restore", "--identity", site.identity, "latest", *words, "--", "--data-dir", site.restored, "--yes"
-        )
+    def restored(*words, flags=()):
+        flags = ("--data-dir", site.restored, "--yes", *flags)
+        out = site.run("restore", "--identity", site.identity, "latest", *words, "--", *flags)
         with site.restored_node() as new:
             page = new.insist("GET", path + "?start_seq=1", expect=200).json
         shutil.rmtree(site.restored)
@@ -202,7 +201,9 @@ def test_damaged_newest(cluster):
         newest, (differential,) = site.names()[-1], site.differentials()
         (site.backups / f"{newest.split('/')[1]}.age").write_bytes(b"damaged")
         site.restore("latest", error="--without")
-        equal(restored("--without", newest), (["kept"], False))
+
+        # An election or upkeep can add a log entry between the two full backups. The restore then reports a gap.
+        equal(restored("--without", newest, flags=["--accept-missing-slots"]), (["kept"], False))
         (site.keys / differential).write_bytes(b"damaged")
         equal(restored("--without", newest, "--without", differential), (["kept", "deleted"], True))
 
