@@ -820,6 +820,7 @@ START_TEST(a_later_range_delete_does_not_keep_a_removed_key)
     bool is_cut_short;
     fixture_open(&f, ON_ROCKS);
     set_option(&f, "target_file_size_base", "16000");
+    set_option(&f, "disable_auto_compactions", "true"); /* or one of them may do the work of the purge */
     for (int i = 0; i < PAYLOAD_BYTES; i++)
         name.payloads[0][i] = (uint8_t)(rng_next(&rng) | 1);
     const struct channel room = {2, bytes_of(name.payloads[0], PAYLOAD_BYTES)};
@@ -867,6 +868,7 @@ START_TEST(a_later_range_delete_does_not_keep_a_removed_user)
     bool is_cut_short;
     fixture_open(&f, ON_ROCKS);
     set_option(&f, "target_file_size_base", "16000");
+    set_option(&f, "disable_auto_compactions", "true"); /* or one of them may do the work of the purge */
     for (unsigned i = 1; i <= ROWS; i++) {
         snprintf(id, sizeof(id), "%04u", i);
         store_put_user_channel(f.batch, 3, name, channel_of(2, id),
