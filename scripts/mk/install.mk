@@ -20,6 +20,10 @@ INSTALL_DOCS := LICENSE api/openapi.yaml scripts/ops/README.md $(wildcard *.md a
 INSTALL_MAN = $(foreach page,$(notdir $(MAN_PAGES)),man/man$(patsubst .%,%,$(suffix $(page)))/$(page))
 INSTALL_SAMPLES := conf/lethe.yaml conf/prometheus/lethe.rules.yml conf/prometheus/prometheus.yml conf/grafana/lethe.json
 
+# $(call relocate,SHARE,PREFIX): the pages and the alerts name files below /usr. Puts PREFIX into their copies in SHARE.
+relocate = find $(1)/lethe $(1)/doc/lethe \( -name '*.md' -o -name '*.yml' \) \
+           -exec sed -i -E 's,/usr(/share/(doc/)?lethe),$(2)\1,g' {} +
+
 .PHONY: install install-programs uninstall install-check
 install-programs: $(INSTALL_PROGRAMS:%=$(BUILD)/bin/%)
 	$(if $(FAILPOINTS),$(error a build with FAILPOINTS is for tests only))
@@ -39,10 +43,10 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 	set -e; for file in $(COMPLETIONS); do \
 	    install -D -m 644 conf/completion/$${file##*/} $(INSTALL_SHARE)/$$file; done
 	install -D -m 644 -t $(INSTALL_SHARE)/lethe $(INSTALL_SAMPLES)
-	sed -i 's|file:///usr/|file://$(PREFIX)/|' $(INSTALL_SHARE)/lethe/lethe.rules.yml
 	install -m 755 scripts/convert-export scripts/make-certs $(INSTALL_SHARE)/lethe
 	install -D -m 755 -t $(INSTALL_SHARE)/lethe/ops $(INSTALL_OPS)
 	set -e; for file in $(INSTALL_DOCS); do install -D -m 644 $$file $(INSTALL_SHARE)/doc/lethe/$$file; done
+	$(call relocate,$(INSTALL_SHARE),$(PREFIX))
 	install -D -m 644 conf/systemd/lethe.sysusers $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	install -d $(DESTDIR)$(UNITDIR) $(dir $(INSTALL_CONFIG))
 	sed -e 's|/usr/local/|$(PREFIX)/|' -e 's|/etc/lethe/|$(SYSCONFDIR)/lethe/|' conf/systemd/lethed.service \

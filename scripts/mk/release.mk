@@ -49,7 +49,7 @@ release: ## build and test the source archive, the package, the programs, the im
 	$(Q)docker run --rm lethe-build sh -c 'cd build/deb && tar -c lethe_*.deb lethe-dbgsym_*.deb' | tar -x -C $(RELEASE)
 	$(Q)dpkg-deb --extract $(RELEASE)/lethe_*.deb $(RELEASE_TREE)/build/package
 	$(Q)mv $(RELEASE_TREE)/build/package/usr $(PROGRAMS_TREE)
-	$(Q)sed -i 's|file:///usr/|file:///usr/local/|' $(PROGRAMS_TREE)/share/lethe/lethe.rules.yml
+	$(Q)$(call relocate,$(PROGRAMS_TREE)/share,/usr/local)
 	$(Q)install -m 644 LICENSE $(PROGRAMS_TREE)/share/doc/lethe
 	$(Q)install -D -m 644 -t $(PROGRAMS_TREE)/lib/systemd/system conf/systemd/lethed.service
 	$(Q)$(TAR_GZ) $(RELEASE)/$(RELEASE_PROGRAMS).tar.gz -C $(RELEASE_TREE)/build $(RELEASE_PROGRAMS)

@@ -12,6 +12,11 @@ ops_timeout=30
 ops_took=0
 ops_status=0
 
+# An installed script also looks for lethectl in its own installation, because the PATH of cron lacks /usr/local/bin.
+case $0 in
+/*/share/lethe/ops/*) PATH=$PATH:${0%/share/lethe/ops/*}/bin ;;
+esac
+
 ops_dir=$(mktemp -d)
 trap 'rm -rf "$ops_dir"' EXIT
 trap 'exit 1' HUP INT TERM

@@ -92,6 +92,24 @@ ops_run() {
     done
 }
 
+# Each path below share that an installed page names is a file or folder of this installation.
+pages_name_installed_files() {
+    paths=$(grep -rhoE --include='*.md' '/[a-z/]+/share/(doc/)?lethe[a-z./_-]*[a-z]' "$root/opt/lethe" | sort -u)
+    for path in $paths; do
+        case $path in
+        /usr/local/*) ;; # the page that describes the default prefix
+        *) [ -e "$root$path" ] || { echo "no $path" && return 1; } ;;
+        esac
+    done
+    echo "$paths" | grep -qx /opt/lethe/share/lethe/ops/backup
+}
+
+# The PATH of cron has neither /usr/local/bin nor the bin of another prefix. No server listens, so the backup fails.
+backup_finds_lethectl() {
+    env -i PATH=/usr/bin:/bin "$root/opt/lethe/share/lethe/ops/backup" full "$temp" --server 127.0.0.1:1 --timeout 1s 2>&1 |
+        tee /dev/stderr | grep -q '^lethectl: '
+}
+
 # lintian refuses a script whose interpreter the package does not name.
 interpreters_are_declared() {
     ! grep -rlq '^#!.*python3' "$root/opt/lethe/share/lethe" ||
@@ -103,7 +121,7 @@ guide_has_no_warning() (
     PATH=$root/opt/lethe/bin:$root/opt/lethe/share/lethe:$PATH
     mkdir "$temp/guide" && cd "$temp/guide" &&
         sed -n '/make-certs certs/,/^END/p' "$root/opt/lethe/share/doc/lethe/docs/guides/install.md" |
-        sed 's|/usr/share/lethe/||; s|/etc/lethe/node|certs/node-db1|g; s|/etc/lethe|certs|g' | sh -e &&
+        sed 's|/opt/lethe/share/lethe/||; s|/etc/lethe/node|certs/node-db1|g; s|/etc/lethe|certs|g' | sh -e &&
         [ "$(lethed --config lethe.yaml --node-name db1 --check-config 2>&1 | tee /dev/stderr)" = "the configuration is valid" ]
 )
 
@@ -211,7 +229,9 @@ run "the installed programs run" programs_run
 run "the installed configuration is valid" configuration_is_valid
 run "the unit has the right paths" unit_names_prefix
 run "the alerts name the installed runbook" alerts_name_the_runbook
+run "the pages name the installed files" pages_name_installed_files
 run "the scripts for operators run" ops_run
+run "the backup script finds lethectl with the PATH of cron" backup_finds_lethectl
 run "the package names the interpreters of its scripts" interpreters_are_declared
 run "the guide's configuration for three nodes has no warning" guide_has_no_warning
 run "tools keep the owner and mode of a file, and its content after a failure" tools_keep_owner_and_mode

@@ -96,9 +96,10 @@ def the_programs_work_on(suite):
 cd /srv && cp /release/{PROGRAMS} .
 {commands}
 lethed --version && lethectl --version
-apt-get -q install --no-install-recommends python3 curl openssl systemd && tar -xzf /release/{SOURCE}
+apt-get -q install --no-install-recommends python3 systemd && tar -xzf /release/{SOURCE}
 systemd-sysusers && id lethe && systemd-analyze verify --man=no lethed.service
 /usr/local/share/lethe/make-certs certs orders db1=db1.example.org
+grep /usr/local/share/lethe/make-certs /usr/local/share/doc/lethe/docs/guides/install.md
 BIN=/usr/local/bin lethe-{VERSION}/scripts/demo
 """
     text = on_a_new_system(suite, script)
