@@ -586,15 +586,18 @@ START_TEST(rows_leave_the_space_of_a_running_compaction)
 END_TEST
 
 /* As in a start that runs out of file descriptors: the change of options fails, but starts a compaction. The close
- * aborts that compaction, which then removes obsolete files. */
+ * aborts that compaction, which then removes obsolete files. RocksDB 9.11 starts none, so the wait may end in vain. */
 START_TEST(a_failed_change_of_options_keeps_the_manifest)
 {
+    enum { COMPACTION_WAIT_MS = 3000 };
     struct fixture f;
     struct rocks *rocks = open_before_compaction(&f);
 
     block_manifest_switch(&f, true);
     disable_compactions(rocks, ROCKS_DEFAULT, "false");
-    unit_wait_for(is_compacting(rocks) || rocks_background_errors(rocks) > 0);
+    ck_assert(atomic_load(&rocks->has_background_failure));
+    for (int ms = 0; ms < COMPACTION_WAIT_MS && !is_compacting(rocks) && rocks_background_errors(rocks) == 0; ms++)
+        usleep(1000);
     fixture_close(&f);
 
     block_manifest_switch(&f, false);
