@@ -32,16 +32,20 @@ def refuse(node, method, path, body, statuses, words):
 
 def make_joiner(context, cluster, node_id):
     """Creates a node with an empty folder that can join the cluster. It is neither started nor in
-    cluster.nodes."""
+    cluster.nodes. Its configuration lists the founders and the nodes that have joined, because an empty node accepts
+    only listed nodes, and all founders may have left."""
     port = cluster.spare_ports.get(node_id) or free_port()
     proxy = cluster.proxy
     founders = [
         f"{i}@127.0.0.1:{proxy.ports[node_id, i] if proxy else founder}" for i, founder in cluster.founder_ports.items()
     ]
+    joined = [
+        f"{node.id}@{node.peer_address}" for node in cluster.nodes if node.id not in (*cluster.founder_ports, node_id)
+    ]
     own = copy.deepcopy(
         {key: value for key, value in cluster.settings.items() if key not in ("node", "http", "storage")}
     )
-    own["cluster"].update(listen=f"127.0.0.1:{port}", members=founders + [f"{node_id}@127.0.0.1:{port}"])
+    own["cluster"].update(listen=f"127.0.0.1:{port}", members=[*founders, *joined, f"{node_id}@127.0.0.1:{port}"])
     folder = f"c{context.clusters.index(cluster)}-joiner{node_id}"
     node = Node(os.path.join(context.directory, folder), node_id, own, cluster.defaults)
     node.peer_address = f"127.0.0.1:{proxy.ports[0, node_id] if proxy else port}"
