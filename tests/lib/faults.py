@@ -189,6 +189,11 @@ class SmallDisk:
         if os.path.exists(self.balloon):
             os.unlink(self.balloon)
 
+    def resize(self, size_bytes):
+        """Returns False if the files need more."""
+        command = ["mount", "-o", f"remount,size={size_bytes}", self.directory]
+        return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
     def unmount(self):
         subprocess.run(["umount", "-l", self.directory], check=False)
 

@@ -3,6 +3,7 @@
 one. The node does not write beyond the space that it has preallocated, so it keeps running. It stores messages again
 when space returns."""
 import os
+import shutil
 
 from tests.lib import NO_REPLY, faults
 from tests.lib.context import expect, wait_until
@@ -14,6 +15,7 @@ TITLE = "a disk fills at once, just before large sends"
 CI_SECONDS = 5
 SECONDS = 5
 PATH = "/v1/channels/2/sudden/messages"
+DISK_MIB = 256
 
 
 def send(node, size, timeout=PATIENCE):
@@ -28,23 +30,34 @@ def accepts(node, size):
         return False
 
 
+def is_compacting(cluster, node):
+    names = ("rocksdb_pending_compaction_bytes", "rocksdb_running_compactions")
+    return any(cluster.metric(node, name) > 0 for name in names)
+
+
+def take_all_space(disk):
+    """Shrinks the disk to its files in one step. Filling it can take longer than the time between two measurements."""
+    wait_until(lambda: disk.resize(shutil.disk_usage(disk.directory).used), PATIENCE, "the disk has shrunk")
+
+
 def run(context):
     # With so much memory, no flush is due. A table that meets a full disk does end the node.
     cluster = context.cluster(1, slot_count=1, settings={"storage": STORAGE | {"memory_bytes": "256MiB"}})
-    node, disk = cluster.nodes[0], faults.SmallDisk(context, os.path.join(context.directory, "data"), 256)
+    node, disk = cluster.nodes[0], faults.SmallDisk(context, os.path.join(context.directory, "data"), DISK_MIB)
     os.makedirs(os.path.join(disk.directory, "node"), 0o750)
     os.symlink(os.path.join(disk.directory, "node"), node.data_dir)
     cluster.start()
+    wait_until(lambda: not is_compacting(cluster, node), PATIENCE, "the compaction after the first start has ended")
 
-    for _ in range(2):  # in case a measurement comes between the filling and the sends
+    for _ in range(3):  # in case a measurement comes between the filling and the sends
         wait_until(lambda: accepts(node, 1) and has_preallocated(node), PATIENCE, "the node accepts a send")
-        disk.fill(0)
+        take_all_space(disk)
         try:
             for _ in range(3):
                 send(node, 900_000, timeout=1)
         except NO_REPLY:
             pass  # the message waits for space
         expect(node.is_running(), "the node has exited")
-        disk.empty()
+        expect(disk.resize(DISK_MIB << 20), "the disk has not grown")
 
     wait_until(lambda: accepts(node, 900_000), PATIENCE, "the node accepts a large send")
