@@ -112,12 +112,17 @@ class Proxy:
         """(exit code, standard output, standard error)"""
         return run([LETHECTL, *words], 120, True, cwd=self.folder, **self.environment)
 
+    def servers(self, backend):
+        """The ids of the nodes that are up in this backend. HAProxy logs each change, and begins with all up."""
+        changes = re.findall(rf"Server {backend}/db(\d) is (UP|DOWN)", (self.folder / "haproxy.log").read_text())
+        return {node for node in "123" if dict(changes).get(node, "UP") == "UP"}
+
     def wait_for(self, nodes):
-        """Waits until the requests go to exactly these nodes."""
+        """Waits until the proxy takes exactly these nodes for ready, and sends the requests to them."""
 
         def are_used():
             used = {self.ask("GET", "/livez", timeout=10).headers["Lethe-Node"] for _ in range(6)}
-            return used == {str(node.id) for node in nodes}
+            return used == self.servers("ready") == {str(node.id) for node in nodes}
 
         retry(are_used, 60, "the health checks of the proxy have found the nodes")
 
@@ -333,15 +338,11 @@ def test_frozen(proxy, cluster):
 
 def test_all_nodes_slow(proxy, cluster):
     """If all nodes are too slow for the health checks, a request waits for one of them."""
-    log = proxy.folder / "haproxy.log"
-    before = len(log.read_text())
     for node in cluster.nodes:
         node.pause()
     wake = threading.Timer(1.5, lambda: [node.resume() for node in cluster.nodes])
     try:
-        for name in ("ready", "alive"):
-            words = f"backend {name} has no server"
-            retry(lambda: words in log.read_text()[before:].replace("'", ""), 60, "the proxy notices it")
+        retry(lambda: not proxy.servers("ready") and not proxy.servers("alive"), 60, "the proxy notices it")
     finally:
         wake.start()
     equal(proxy.ask("GET", "/livez").status, 200)
@@ -351,7 +352,6 @@ def test_all_nodes_slow(proxy, cluster):
 
 def test_no_majority(proxy, cluster):
     """If no node is ready, the operator still sees why."""
-    before = len((proxy.folder / "haproxy.log").read_text())
     for node in cluster.nodes[1:]:
         node.kill()
     retry(
@@ -359,11 +359,7 @@ def test_no_majority(proxy, cluster):
         60,
         "the last node is not ready",
     )
-    retry(
-        lambda: "backend ready has no server" in (proxy.folder / "haproxy.log").read_text()[before:].replace("'", ""),
-        60,
-        "the proxy notices it",
-    )
+    retry(lambda: not proxy.servers("ready"), 60, "the proxy notices it")
     code, out, err = proxy.ctl("status")
     check(code == 1 and "3: 0 ready" in out and "node 1: there is no leader" in out, code, out, err)
     cluster.start(cluster.nodes[1:])
