@@ -67,9 +67,13 @@ def test_roles(_daemon):
         it.ask("app", "GET", "/metrics", expect=403)
         it.ask("ops", "GET", messages, expect=403)
         it.ask("ops", "GET", "/v1/admin/config", expect=200)
-        figures = it.ask("ops", "GET", "/metrics", expect=200).body.decode()
-        check(int(re.search(r"lethe_http_unauthorized_total (\d+)", figures)[1]) >= 5, figures[:0])
-        check(int(re.search(r"lethe_http_forbidden_total (\d+)", figures)[1]) >= 4, figures[:0])
+
+        def count(refusal):
+            figures = it.ask("ops", "GET", "/metrics", expect=200).body.decode()
+            return int(re.search(rf"lethe_http_{refusal}_total (\d+)", figures)[1])
+
+        # A loop counts a request after its reply, and another loop may serve the metrics first.
+        wait_until(lambda: count("unauthorized") >= 5 and count("forbidden") >= 4, 60, "the refusals are counted")
         it.ask("part", "GET", messages, expect=200)
         it.ask("part", "GET", "/v1/channels/2/other/messages", expect=403)
         it.ask("part", "GET", "/v1/channels", expect=403)
