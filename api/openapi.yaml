@@ -4032,20 +4032,17 @@ components:
           type: boolean
           description: Ignores seqs after the last one instead of refusing the request.
       description: >-
-        Select the messages with one of `start_seq` with `end_seq`, `ranges`, `seqs`, `keep` and `before`.
+        Select the messages with exactly one of `start_seq` with `end_seq`, `ranges`, `seqs`, `keep` and `before`.
         Ranges include both ends. `keep`, `before` and `clamp` depend on the messages that exist when the
-        request arrives. To be able to repeat such a delete, get its `ranges` with `dry_run`. Then send these together
-        with the original `keep` or `before`, also if the list is empty. Only the `ranges` are deleted, but the delete
-        log learns what you have asked for. No undo then brings back the messages that were gone already.
+        request arrives. To be able to repeat such a delete, get its `ranges` with `dry_run`, and then send only
+        these. If the list is empty, there is nothing to send. For an erasure, set `erase` in both requests.
     DeleteResult:
       type: object
       properties:
         delete_id:
           description: >-
-            The id of the last record. A request for messages that are deleted already has a record too, so that no undo
-            brings them back. null if the request can mean no message, or if it repeats such a request with the same `operator`
-            and `reason`, and without `erase`. The record of a `keep` or `before` that deletes nothing is replaced by that of
-            the next such request, if that asks for at least as much.
+            The id of the last record. null if the request has found no message. An erasure also has a record if its
+            messages are deleted already.
           type:
           - string
           - 'null'
@@ -4341,9 +4338,6 @@ components:
       - name
     DeleteRecord:
       type: object
-      description: >-
-        A request that has found its messages gone has a record too, so that no undo brings them back. Its `deleted_count`
-        is 0. If it was a `keep` or a `before`, its `ranges` are empty, and `start_seq` and `end_seq` are 0.
       properties:
         delete_id:
           type: string
@@ -4377,7 +4371,7 @@ components:
           format: int64
         erase:
           type: boolean
-          description: whether the request or the job was an erasure, which no restore can undo
+          description: whether the request or the job was an erasure
         deleted_at:
           type: integer
           format: int64

@@ -81,8 +81,8 @@ def send(lethe, bucket, arguments):
 def read(lethe, bucket, arguments):
     payload = lethe.message(arguments.channel, arguments.seq)["payload"]
     file = payload.get("file") if isinstance(payload, dict) else None
-    # The sender has written the name, so it could be any path. After an undo it is that of another channel, which is
-    # safe: only what the key of this message opens is printed.
+    # The sender has written the name, so it could be any path. After an import it can be that of another channel,
+    # which is safe: only what the key of this message opens is printed.
     if not isinstance(file, dict) or not channel_of_object(str(file.get("object"))):
         sys.exit("the message has no file")
 

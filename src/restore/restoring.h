@@ -18,7 +18,6 @@ struct file {
 struct restore {
     struct restore_options options;
     struct restore_plan plan;
-    struct ranges damaged_slots;   /* owned; the slots that are damaged in at least one source */
     const char *first_source_name; /* name of the first source, which determines the plan's cluster */
     struct cluster_identity clusters[RESTORE_SOURCES_MAX]; /* of each source */
     struct file files[RESTORE_SOURCES_MAX];
@@ -53,8 +52,7 @@ static inline bool is_damage(enum err err)
 MUST_USE enum err report_progress(const struct restore *restore, struct why *why);
 /* Adds the name of the source to an error that comes from its data, and returns err. */
 enum err blame(const struct restore_source *source, enum err err, struct why *why);
-/* Reports a warning about the current slot of a source, as "'SOURCE': slot N EFFECT: CAUSE", and adds the slot
- * to restore->damaged_slots. */
+/* Reports a warning about the current slot of a source, as "'SOURCE': slot N EFFECT: CAUSE". */
 void warn_of_damaged_slot(struct restore *restore, const struct restore_source *source, const char *effect,
                           const char *cause);
 

@@ -125,7 +125,7 @@ struct command_limits {
 
 struct command_delete {
     struct channel channel;
-    const struct range *ranges; /* ascending, merged; at most DELETE_RANGES_MAX. None only with origin.demand */
+    const struct range *ranges; /* ascending, merged; 1 to DELETE_RANGES_MAX */
     uint32_t ranges_count;
     struct delete_origin origin;
     struct command_limits planned_for; /* with COMMAND_PLANNED */

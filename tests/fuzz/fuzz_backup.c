@@ -163,7 +163,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     msg_free(msg);
     uint32_t count = size % 2 == 0 ? 2 : 1;
-    enum err err = memrestore_run(sources, count, &(struct restore_target){1, 2, 100}, NULL, &restore);
+    enum err err = memrestore_run(sources, count, &(struct restore_target){1, 2, 100}, &restore);
     if (is_verified && !forges_end && (err != OK || restore_has_losses(&restore.report)))
         abort();
     if (err == OK) {

@@ -113,7 +113,7 @@ def judge(tail, events):
             indexes.append(index)
         for start, end in model.pairs_of(data["ranges"]):
             told.add(start, end)
-    gone = model.Ranges()  # a record that only repeats earlier ones is a note, of which readers do not hear
+    gone = model.Ranges()  # the seqs of earlier deletes, of which readers need not hear again
     for event in events:
         if isinstance(event, model.Delete):
             removed = [seq for start, end in event.ranges for seq in range(start, end + 1) if seq not in gone]

@@ -391,7 +391,7 @@ static struct memdisk *make_restored(struct founding *founding, node_id id, bool
 
     struct memrestore whole, result;
     struct memdisk *ret = NULL;
-    if (memrestore_run(&source, 1, &target, NULL, &whole) == OK) {
+    if (memrestore_run(&source, 1, &target, &whole) == OK) {
         describe_restore(world, whole.store, restored);
         if (!is_from_backup && !node_has_peers(source.store, true))
             check_has_all(founding, restored);

@@ -247,7 +247,7 @@ static void restore_and_check(struct world *world, const struct restore_source *
     const struct restore_target target = {1, world_true_ms(world), RESTORE_SEQ_MARGIN};
     struct witness *witness = world->sim->witness;
     struct memrestore restore;
-    if (memrestore_run(sources, count, &target, NULL, &restore) != OK) {
+    if (memrestore_run(sources, count, &target, &restore) != OK) {
         world_fail(world, "I42: a restore failed: %s", restore.why.text);
         memrestore_done(&restore);
         return;

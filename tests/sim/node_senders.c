@@ -63,11 +63,8 @@ static void check_message(struct machine *machine, slot_id slot, const struct wi
             fault = "was marked as idle before the delete";
     } else if (deleted == 0) {
         fault = "is gone, and the message is not";
-    } else if (!is_erased(&machine->world->sim->witness->slots[slot], channel->name, message)) {
-        if (deleted > purged)
-            fault = "is gone before all nodes have purged the delete";
-        else if (has_record(machine, slot, channel->name, deleted, deleted))
-            fault = "is gone while the delete log has the delete";
+    } else if (deleted > purged && !is_erased(&machine->world->sim->witness->slots[slot], channel->name, message)) {
+        fault = "is gone before all nodes have purged the delete";
     }
 
     if (fault != NULL)
@@ -138,9 +135,9 @@ bool has_late_sender(struct world *world, slot_id slot)
             has_message(witness_channel(world->sim->witness, slot, name), user))
             continue;
 
-        /* I54 and I89 make sure that the records are dropped, and that their purge is proven. */
-        is_late = !row->is_idle ||
-                  (MIN(row->idle_index, floor) <= purged && !has_record(machine, slot, name, 0, row->idle_index));
+        /* I89 makes sure that the purge of the deletes is proven. */
+        is_late = !row->is_idle || (MIN(row->idle_index, floor) <= purged &&
+                                    !has_record(machine, slot, name, purged + 1, row->idle_index));
     }
     return store_iter_done(iter) == OK && is_late;
 }

@@ -50,7 +50,6 @@ struct witness_dedup {
 struct witness_record {
     uint64_t log_index, deleted_count;
     bool is_requested;
-    struct bytes request; /* in the arena; what a delete that has removed nothing has asked for. Otherwise empty */
 };
 
 /* A job that deletes the messages of a selection, in one slot. */

@@ -202,7 +202,6 @@ class Conversation:
         clear(self.channel, dry_run=True)  # a hold of the turns must not cost the answer that is growing
 
         for channel in (self.draft_channel, self.channel):
-            clear(channel)  # also if it seems empty, so that no undo of a wrong delete brings it back
             while lethe.channel(channel)["message_count"]:  # `clear` leaves what an answer adds meanwhile
                 clear(channel)
 

@@ -202,7 +202,7 @@ class Gateway:
 
     def download(self, request, room, seq):
         """The message decides, not the name of the object. The object outlasts a deleted message by weeks, and it keeps
-        its name when an undo copies the message to a new room."""
+        its name when an import copies the message to a new room."""
         channel = f"{MESSAGES}/{room}"
         room_of(request, channel)
 

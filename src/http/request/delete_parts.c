@@ -50,6 +50,7 @@ static void part_done(struct request *req)
         req->is_partly_applied = true;
         add_log_index(req, parts, result->log_index);
         parts->origin.previous_index = result->log_index;
+        parts->deleted_at_ms = result->deleted.deleted_at_ms;
     }
 
     /* Stop if the command has failed, or if its result has no range. No range means that the slot has refused the
@@ -136,8 +137,7 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
     /* Work on a copy of the ranges: drop_ranges_through changes them, and the final result needs the originals. */
     parts->remaining = arena_alloc(&req->arena, size);
     parts->remaining_count = parts->ranges_count;
-    if (size > 0)
-        memcpy(parts->remaining, parts->ranges, size);
+    memcpy(parts->remaining, parts->ranges, size);
 
     parts->origin.request_id = bytes_of_string(req->id);
     access_set_operator(req, &parts->origin);

@@ -9,7 +9,7 @@
 
 struct delete_parts {
     /* set by the caller; all in the request's arena */
-    const struct range *ranges; /* ascending; may be empty only if origin.demand is set */
+    const struct range *ranges; /* ascending; at least one */
     uint32_t ranges_count;
     uint16_t flags;              /* enum command_flag */
     struct delete_origin origin; /* delete_parts_send adds the request id and the name of the caller's token */
@@ -23,6 +23,7 @@ struct delete_parts {
     uint64_t *log_indexes; /* the log index of each part that has written a record to the delete log */
     uint32_t log_indexes_count, log_indexes_capacity;
     uint64_t deleted_count, already_deleted;
+    uint64_t deleted_at_ms;   /* of the last record */
     uint64_t sent_ms;         /* when the last command was sent */
     request_handler *on_done; /* the caller's next handler */
 };

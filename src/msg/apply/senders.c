@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Applies DROP_SENDERS, in the two steps of README.md, "How the name of a sender goes".
  *
- * The row cannot be removed together with the user's last message, because two things still need the row:
- *
- * - A job finds the channels of a user through these rows, and its certificate also covers what was deleted there
- *   before. So a row stays until all nodes have purged those deletes.
- * - An undo must not bring back messages of a user whom a job has erased since. A row that has survived the job shows
- *   that its user was not erased (backup/undo_requests.c). So a row stays while those deletes can be undone: until
- *   they have left the delete log.
- *
- * All deletes of a user's messages are older than the mark of an idle row.
+ * The row cannot be removed together with the user's last message. A job finds the channels of a user through these
+ * rows, and its certificate also covers what was deleted there before. So a row stays until all nodes have purged those
+ * deletes, which are all older than the mark of an idle row. A restore does not need the row, because it writes no
+ * deleted message.
  *
  * The leader checks that the users have no message up to the seq in the command. This file checks everything else. */
 #include "msg/apply/senders.h"
@@ -41,16 +36,19 @@ bool sender_is_in_id(struct channel channel, struct bytes from_uid)
 
 enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret)
 {
+    /* The search begins after the records that are purged on all nodes, or known to be removed. */
+    uint64_t after_index = floor_skip_removed(state->floor, state->proven.purged);
+
     /* Step (1) searches the delete log by the channel's name. But a FORGET command may have removed that name from the
-     * records up to forgotten.record_index. The search would miss them, so keep all user rows until they are gone. */
+     * records up to forgotten.record_index. The search would miss them, so keep all user rows until it skips them. */
     *ret = 0;
-    if (rows.row->forgotten.record_index > state->floor.requested)
+    if (rows.row->forgotten.record_index > after_index)
         return OK;
 
-    /* (1) Find the channel's oldest record in the delete log. Only rows that became idle before it qualify. If the
-     * channel has no record left, all rows do. The search begins after the records that are known to be removed. */
-    struct store_iter *iter = store_iter_delete_log(rows.store, rows.snapshot, rows.slot, &rows.channel,
-                                                    floor_skip_removed(state->floor, /* index */ 0) + 1, UINT64_MAX);
+    /* (1) Find the channel's oldest delete that is not purged. Only rows that became idle before it qualify. If there
+     * is no such delete, all rows do. */
+    struct store_iter *iter =
+        store_iter_delete_log(rows.store, rows.snapshot, rows.slot, &rows.channel, after_index + 1, UINT64_MAX);
     uint64_t removable_index = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
     enum err err = store_iter_done(iter);
 

@@ -47,8 +47,9 @@ struct listed_channel *catalog_find(struct msg_catalog *catalog, struct channel 
     return catalog->last_found;
 }
 
-struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct channel name,
-                                           const struct row_channel *row)
+/* Adds a copy of a channel that the catalog does not have. All its seqs count as existing messages, until its deleted
+ * ranges are subtracted. */
+static void add_channel(struct msg_catalog *catalog, struct channel name, const struct row_channel *row)
 {
     struct name_key space;
     struct listed_channel *channel = arena_alloc(&catalog->arena, sizeof(*channel));
@@ -63,7 +64,6 @@ struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct c
     const void *old = map_put(catalog->by_name, name_key_of(name, &space), channel);
     assert_in_tests(old == NULL);
     catalog->channels = channel;
-    return channel;
 }
 
 bool listed_has_message(const struct listed_channel *channel, uint64_t seq)
@@ -97,7 +97,7 @@ static bool record_channel(struct msg_catalog *catalog, const struct store_row *
     if (row->channel_row.log_index > scope->index)
         return false;
 
-    (void)catalog_add_channel(catalog, row->channel, &row->channel_row);
+    add_channel(catalog, row->channel, &row->channel_row);
     return true;
 }
 
@@ -147,25 +147,24 @@ static bool record_edit(struct msg_catalog *catalog, const struct store_row *row
 }
 
 /* Checks a message against the catalog, and adds it to the count and hash of the messages that the source has supplied
- * for its channel. Sets row->listed to that channel, and row->hash to the message's hash. Returns false if the message
- * contradicts the catalog. */
+ * for its channel. Sets row->hash. Returns false if the message contradicts the catalog. */
 static bool record_message(struct msg_catalog *catalog, struct backup_row *row)
 {
     assert(catalog->is_complete); /* check_channels has found all deletes and edits */
     const struct store_row *decoded = &row->decoded;
-    row->listed = catalog_find(catalog, decoded->channel);
+    struct listed_channel *channel = catalog_find(catalog, decoded->channel);
 
     /* The catalog must list the message's seq as existing, and must name the same last edit as the message does. */
-    if (row->listed == NULL || !listed_has_message(row->listed, decoded->number))
+    if (channel == NULL || !listed_has_message(channel, decoded->number))
         return false;
-    if (listed_last_edit_index(row->listed, decoded->number) != decoded->message.edit.log_index)
+    if (listed_last_edit_index(channel, decoded->number) != decoded->message.edit.log_index)
         return false;
 
     if (message_id_log_index(decoded->message.message_id) > catalog->scope.index)
         return false;
 
     row->hash = row_message_hash(decoded->slot, decoded->channel, decoded->number, &decoded->message);
-    message_sum_add(&row->listed->received, row->hash);
+    message_sum_add(&channel->received, row->hash);
     return true;
 }
 

@@ -105,11 +105,8 @@ bool backup_leaves_out_jobs(uint64_t since, struct floor floor)
 
 bool backup_has_job(uint64_t since, const struct row_delete_job *job)
 {
-    /* An open job is included even if it has not changed: one that runs, is held, or may not have reached all slots. A
-     * held job still wants its messages gone, so a restore that takes back deletes must know of it before it reads the
-     * messages of the full backup. */
-    bool is_open = job->state == DELETE_JOB_RUNNING || job->state == DELETE_JOB_HELD || job->is_partial;
-    return is_open || job->changed_index > since;
+    /* A job that runs, or may not have reached all slots, is included even if it has not changed. */
+    return job->state == DELETE_JOB_RUNNING || job->is_partial || job->changed_index > since;
 }
 
 static bool collect_job_index(void *jobs, const struct job_entry *entry)
@@ -125,7 +122,7 @@ static enum err select_jobs(struct msg_backup *backup, struct why *why)
 
     uint64_t since = backup_leaves_out_jobs(backup->since, sender->state.floor) ? backup->since : 0;
     const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
-                                      jobs_all_of(JOB_INDEX_HELD), jobs_all_of(JOB_INDEX_PARTIAL)};
+                                      jobs_all_of(JOB_INDEX_PARTIAL)};
 
     enum err err = OK;
     for (size_t i = 0; err == OK && i < ARRAY_LEN(lists); i++)

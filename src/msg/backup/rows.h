@@ -18,9 +18,7 @@ struct backup_row {
     struct store_row decoded;
     /* The row is of the index of edited messages. `decoded` is then a message with only its key and `edit`. */
     bool is_edit;
-    /* catalog.c sets these two for a message: */
-    struct listed_channel *listed;
-    struct hash128 hash;
+    struct hash128 hash; /* of a message; catalog.c sets it */
 };
 
 /* Decodes row->raw into row->decoded, and checks that the row belongs to `slot`. `memory` is for the ranges of a delete
@@ -95,10 +93,6 @@ typedef enum err row_visitor(void *arg, const struct backup_row *row, struct why
 MUST_USE enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visitor *visit, void *arg,
                                 struct why *why);
 struct listed_channel *catalog_find(struct msg_catalog *catalog, struct channel name); /* NULL: there is none */
-/* Adds a copy of a channel that the catalog does not have. All its seqs count as existing messages, until its deleted
- * ranges are subtracted. */
-struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct channel name,
-                                           const struct row_channel *row);
 
 /* Whether the channel has a message with this seq that is not deleted. */
 bool listed_has_message(const struct listed_channel *channel, uint64_t seq);

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """All forms of deletes, their replies and their results."""
+import itertools
 import json
 import os
 import pathlib
@@ -52,7 +53,7 @@ def test_range(daemon):
     # Repeated and overlapping deletes are harmless.
     again = client.delete(f"{path}/messages?start_seq=5&end_seq=9", expect=200).json
     equal((again["deleted_count"], again["already_deleted_count"]), (0, 5))
-    equal((answer["purged_everywhere"], again["purged_everywhere"]), (False, False))
+    equal((answer["purged_everywhere"], again["purged_everywhere"]), (False, None))
     wider = client.delete(f"{path}/messages?start_seq=4&end_seq=12", expect=200).json
     equal((wider["deleted_count"], wider["already_deleted_count"]), (4, 5))
     equal(seqs(client.page(channel)), [1, 2, 3] + list(range(13, 21)))
@@ -102,56 +103,84 @@ def test_many_ranges(daemon):
     equal(client.page(channel)["messages"], [])
 
 
-def test_the_repetitions_of_a_delete_share_a_record(daemon):
-    """A request that finds its messages gone has a record, for an undo. Repeating it does not fill the delete log."""
+def test_a_delete_that_finds_nothing_writes_nothing(_daemon):
+    """In a slot of its own, where nothing else adds to the Raft log."""
+    with Daemon("--cluster-slot-count", "1") as daemon:
+        client = Client(daemon)
+        _, path = filled(client, "delete-repeated", 2100)
+        odd = list(range(1, 2100, 2))  # two parts
+        first = client.post(f"{path}/deletes", {"seqs": odd, "reason": "first"}, expect=200).json
+
+        # These requests read the channel first, and then send no command.
+        forms = [{"seqs": odd}, {"seqs": [1], "clamp": True}, {"keep": 2000}, {"before": "2020-01-01T00:00:00Z"}]
+        for form in forms:
+            again = client.post(f"{path}/deletes", {**form, "reason": "unlogged"}, expect=200).json
+            equal((again["delete_id"], again["delete_ids"], again["deleted_count"]), (None, [], 0))
+        wukong = {"channel_type": 2, "channel_id": "delete-repeated", "start_msg_seq": 1, "end_msg_seq": 1}
+        client.post("/messages/deleteRange", {**wukong, "login_uid": "unlogged"}, expect=200)
+
+        # The slot itself finds out that a short delete has nothing to do.
+        again = client.delete(f"{path}/messages/1?reason=short", expect=200).json
+        equal((again["delete_id"], again["already_deleted_count"]), (None, 1))
+
+        listed = client.get(f"{path}/deletes?include_automatic=true", expect=200).json["deletes"]
+        equal([one["delete_id"] for one in listed], first["delete_ids"])
+        logs = b"".join(file.read_bytes() for file in pathlib.Path(daemon.data_dir, "log").glob("*.log"))
+        equal([b"first" in logs, b"unlogged" in logs], [True, False])
+
+
+def test_a_delete_whose_last_part_finds_nothing_has_an_id(daemon):
     client = Client(daemon)
-    _, path = filled(client, "delete-repeated", 2100)
-    odd = list(range(1, 2100, 2))  # two parts
-    forms = [{"seqs": odd}, {"keep": 2000}, {"before": "2020-01-01T00:00:00Z"}]
-
-    def delete_ids():
-        return [id for form in forms for id in client.post(f"{path}/deletes", form, expect=200).json["delete_ids"]]
-
-    first, second = delete_ids(), delete_ids()
-    equal((len(first), len(second)), (4, 2))
-    equal(delete_ids() + delete_ids(), [])
-    listed = client.get(f"{path}/deletes?include_automatic=true", expect=200).json["deletes"]
-    equal([one["delete_id"] for one in listed], first + second)
-
-    again = client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json
-    equal((again["delete_id"], again["purged_everywhere"], again["already_deleted_count"]), (None, None, len(odd)))
+    _, path = filled(client, "delete-in-part", 2100)
+    client.delete(f"{path}/messages?start_seq=1900&end_seq=2100", expect=200)
+    answer = client.post(f"{path}/deletes", {"seqs": list(range(1, 2100, 2))}, expect=200).json
+    equal((answer["deleted_count"], answer["already_deleted_count"]), (950, 100))
+    record = client.get(f"{path}/deletes", expect=200).json["deletes"][-1]
+    equal((answer["delete_id"], answer["deleted_at"]), (record["delete_id"], record["deleted_at"]))
+    equal(answer["delete_ids"], [answer["delete_id"]])
 
 
-def test_ranges_with_keep_delete_only_the_ranges(daemon):
+def test_an_erasure_that_finds_nothing_has_a_record(daemon):
+    """It purges what was deleted before. Its dry run has those seqs, so that a client can send them."""
     client = Client(daemon)
-    _, path = filled(client, "delete-planned")
-    planned = client.post(f"{path}/deletes", {"keep": 0, "ranges": [{"start_seq": 1, "end_seq": 3}]}, expect=200).json
-    equal((planned["deleted_count"], planned["first_seq"]), (3, 4))
+    channel, path = filled(client, "erase-again")
+    client.clear(channel)
+    ranges = client.post(f"{path}/deletes", {"keep": 0, "erase": True, "dry_run": True}, expect=200).json["ranges"]
+    equal(ranges, spans([1, 20]))
 
-    # Without ranges, the request is only noted. Readers see no change, and the record has a proof like any other.
-    etag = client.get(f"{path}/messages", expect=200).headers["etag"]
-    noted = client.post(f"{path}/deletes", {"keep": 0, "ranges": []}, expect=200).json
-    equal((noted["deleted_count"], noted["ranges"], noted["first_seq"]), (0, [], 4))
-    equal(client.get(f"{path}/messages", expect=200).headers["etag"], etag)
-    listed = client.get(f"{path}/deletes?include_automatic=true", expect=200).json["deletes"][-1]
-    equal((listed["delete_id"], listed["ranges"], listed["deleted_count"]), (noted["delete_id"], [], 0))
-    client.get(f"/v1/deletes/{noted['delete_id']}?wait_for=applied", expect=200)
-
-    # An erasure purges what was deleted before, also if it has no ranges.
-    erased = client.post(f"{path}/deletes", {"keep": 0, "ranges": [], "erase": True}, expect=200).json
+    for form in {"keep": 0}, {"ranges": ranges}:
+        erased = client.post(f"{path}/deletes", {**form, "erase": True}, expect=200).json
+        record = client.get(f"{path}/deletes", expect=200).json["deletes"][-1]
+        equal((record["delete_id"], record["erase"], record["deleted_count"]), (erased["delete_id"], True, 0))
     status = client.get(f"/v1/deletes/{erased['delete_id']}?wait_for=purged&wait=25s", expect=200).json
     equal(status["purged_everywhere"], True)
 
+
+def test_a_request_selects_in_one_way(daemon):
+    client = Client(daemon)
+    channel, path = filled(client, "delete-two-ways")
+    forms = [{"start_seq": 1, "end_seq": 3}, {"ranges": spans([1, 3])}, {"seqs": [1]}, {"keep": 0}, {"before": "-0s"}]
+    for one, other in itertools.combinations(forms, 2):
+        equal(client.post(f"{path}/deletes", one | other, expect=400).json["code"], "bad_parameter", one | other)
     client.post(f"{path}/deletes", {"ranges": []}, expect=400)
-    client.post(f"{path}/deletes", {"ranges": [], "keep": 1, "before": "-1h"}, expect=400)
+    client.post(f"{path}/deletes", {"ranges": [], "keep": 0}, expect=400)
+
+    # The other routes have one way each, and neither the query nor a body can add a second.
+    wukong = {"channel_type": 2, "channel_id": channel[1], "start_msg_seq": 1, "end_msg_seq": 3}
+    for name, value in ("keep", 0), ("before", "-0s"), ("seqs", 5):
+        client.post(f"{path}/deletes?{name}={value}", forms[0], expect=400)
+        client.delete(f"{path}/messages?start_seq=1&end_seq=3&{name}={value}", expect=400)
+        client.delete(f"{path}/messages/1?{name}={value}", expect=400)
+        client.ask("DELETE", f"{path}/messages?start_seq=1&end_seq=3", {name: value}, expect=415)
+        client.post("/messages/deleteRange", {**wukong, name: value}, expect=400)
+    equal(len(client.page(channel)["messages"]), 20)
 
 
 def test_a_delete_without_a_read_answers_as_its_dry_run(daemon):
     """Only the dry run reads the channel first. The state machine answers the other request."""
     client = Client(daemon)
     _, path = filled(client, "delete-unread")
-    for seqs_to_delete in [1, 2, 3, 7], [1, 2, 7]:  # so that the next request writes no record
-        client.post(f"{path}/deletes", {"seqs": seqs_to_delete}, expect=200)
+    client.post(f"{path}/deletes", {"seqs": [1, 2, 3, 7]}, expect=200)  # so that the next request writes no record
     for at, form, status in [
         (path, {"seqs": [7, 1, 2]}, 200),
         (path, {"seqs": [4, 21]}, 422),

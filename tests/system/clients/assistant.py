@@ -511,21 +511,6 @@ def test_odd_payloads_stop_nothing(site):
     page.shows("one", "half \U0001f600 and \ufffd alone")
 
 
-def test_a_conversation_that_is_empty_already_is_deleted_too(site):
-    """Someone may have emptied it by mistake. An undo of that must know of the user's delete."""
-    user = User(site)
-    page = Page(user)
-    user.ask("POST", "/ask/talk", "one")
-    site.say("1", END)
-    page.shows("one", "1")
-    deletes = f"/v1/channels/2/{user.id}%2Ftalk/deletes"
-    site.node.ask("POST", deletes, {"keep": 0}, expect=200)
-
-    user.ask("POST", "/delete/talk")
-    records = site.node.ask("GET", f"{deletes}?include_automatic=true", expect=200).json["deletes"]
-    equal([record["deleted_count"] > 0 for record in records], [True, False])
-
-
 def check_proof(archive, earlier_keys=None):
     """Does what the README in the archive says. Returns the output."""
     with tempfile.TemporaryDirectory() as folder:

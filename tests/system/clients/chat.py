@@ -255,7 +255,7 @@ def test_a_file_is_reached_only_through_its_message(operator, ann, eve):
         user.ask("PUT", f"{messages_of(old)}/{user.send(old, 'mine')}", edit, expect=400)
     ann.ask("PUT", f"{messages_of(old)}/{ann.send(old, 'mine')}", {**edit, "payload": uploaded}, expect=400)
 
-    # An undo copies the message to the new room. Its sender can edit it, and no one else can name its object.
+    # An import copies the message to the new room. Its sender can edit it, and no one else can name its object.
     operator("POST", messages_of(new), {"from_uid": ann.id, "payload": payload}, expect=201)
     ann.ask("PUT", messages_of(new) + "/1", edit)
     equal(eve.ask("GET", f"/api/rooms/{new}/files/1").body, b"Ann's")

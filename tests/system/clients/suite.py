@@ -449,13 +449,15 @@ def export_of_several_requests(nodes, call):
     call("clear", room)
 
 
-def test_a_clear_of_an_empty_channel_reaches_the_delete_log(_nodes, call):
-    """An undo of the first delete must know that the second has asked for the messages too."""
+def test_only_an_erasure_of_an_empty_channel_reaches_the_delete_log(_nodes, call):
     room = f"2/cleared-twice-{call.name}"
+    equal(call("clear", room, erase=True)["delete_id"], None, "a channel that has never had a message")
     call("send", room, "a", from_uid="ann")
     call("delete", room, 1)
     cleared = call("clear", room)
-    equal((cleared["deleted_count"], cleared["delete_id"]), (0, call("deletes", room)[-1]["delete_id"]))
+    equal((cleared["deleted_count"], cleared["delete_id"], cleared["dry_run"]), (0, None, False))
+    erased = call("clear", room, erase=True)
+    equal((erased["deleted_count"], erased["delete_id"]), (0, call("deletes", room)[-1]["delete_id"]))
 
 
 def test_request_repeats_only_what_is_safe(nodes, call):

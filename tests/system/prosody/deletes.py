@@ -136,23 +136,6 @@ def test_a_floor_does_not_hide_the_messages_of_another_cluster(site):
         equal(ann.archived(ROOM)[-1], "new", "the last message")
 
 
-def test_the_end_of_an_empty_room_reaches_the_delete_log(site):
-    """Someone may have emptied the channel by mistake. An undo of that must know of Prosody's delete."""
-    with site.prosody() as prosody, Client(prosody, "ann") as ann:
-        ann.join(ROOM)
-        ann.send(ROOM, "hello")
-        node, deletes = site.cluster.node(1), site.channel_path(prosody, ROOM_LOG) + "/deletes"
-        node.insist("POST", deletes, {"keep": 0}, expect=200)
-        ann.ask(destroy_xml(ROOM))
-
-        def counts():
-            return [
-                one["deleted_count"] for one in node.insist("GET", f"{deletes}?include_automatic=true").json["deletes"]
-            ]
-
-        wait_until(lambda: counts() == [1, 0], PATIENCE, "a second record")
-
-
 def test_an_ended_room_stays_hidden_when_its_messages_return(site):
     """As after a restore from an older backup. Here they come from the channel of a second server, which has the same
     records, but has deleted nothing."""

@@ -216,11 +216,8 @@ START_TEST(test_delete_never_takes_newer_messages)
         ck_assert_int_eq(PROBE(&probe, "delete", "2/a", forms[i][0], "--yes"), CTL_OK);
         ck_assert(probe_sent(&probe, forms[i][1]));
 
-        /* Both attempts have the ranges, and also the selection, which is there for an undo. */
-        char body[100];
-        const char *selection = forms[i][1] + 1;
-        (void)snprintf(body, sizeof(body), "{\"ranges\":[{\"start_seq\":1,\"end_seq\":3}],%.*s}",
-                       (int)strlen(selection) - 1, selection);
+        /* Both attempts have only the ranges. */
+        const char *body = "{\"ranges\":[{\"start_seq\":1,\"end_seq\":3}]}";
         const char *first = strstr(probe.requests, body);
         ck_assert(first != NULL && strstr(first + 1, body) != NULL);
         ck_assert(strstr(first, forms[i][1]) == NULL);

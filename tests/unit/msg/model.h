@@ -36,7 +36,6 @@ struct model_record {
     uint64_t log_index, deleted_at_ms, deleted_count, already_deleted;
     struct range *ranges;
     uint32_t ranges_count;
-    bool is_note;
     struct bytes operator_name, reason; /* in the model's arena */
 };
 

@@ -1216,7 +1216,9 @@ START_TEST(damaged_rows_are_not_sent)
         struct pair pair;
         pair_open(&pair, /* seed */ 6, STORES_IN_MEMORY);
         pair_run(&pair, 100, TO_LEADER);
-        ck_assert(memdisk_flip(pair.leader.disk, families[i], SOME_ROW, SOME_BIT));
+        /* The delete log begins with a record. Its index rows are not sent. */
+        ck_assert(
+            memdisk_flip(pair.leader.disk, families[i], families[i] == STORE_DELETE_LOG ? 0 : SOME_ROW, SOME_BIT));
         rig_reopen(&pair.leader);
 
         /* Only the slot that has the row cannot be copied. */

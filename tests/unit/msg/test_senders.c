@@ -17,7 +17,6 @@ static const char room[] = "room";
 
 enum row_state { NONE, ACTIVE, IDLE };
 enum { ANNS_SEQ = 1, BOBS_SEQ = 2, LAST_SEQ = BOBS_SEQ }; /* after begin */
-enum { KEEPS_NONE = 0 };                                  /* for raise_floor */
 enum { WINDOW = 10 };                                     /* of a sweep; more user rows than most tests have */
 
 static uint32_t room_slot(void)
@@ -46,10 +45,12 @@ static struct row_user_channel row_of(struct rig *rig, const char *channel, cons
     return row;
 }
 
-static uint64_t id_of(struct rig *rig, const char *user)
+/* Asserts that Ann's row is still the one that was `old`. Only its mark may differ. */
+static void assert_is_anns_row(struct rig *rig, struct row_user_channel old)
 {
-    struct row_user_channel row = row_of(rig, room, user);
-    return user_row_id(&row);
+    struct row_user_channel row = row_of(rig, room, "ann");
+    ck_assert_uint_eq(row.log_index, old.log_index);
+    ck_assert_uint_eq(row.first_seq, old.first_seq);
 }
 
 static enum row_state state_in(struct rig *rig, const char *channel, const char *user)
@@ -73,9 +74,9 @@ static void drop(struct rig *rig, const char *user, uint64_t through_seq)
                                 .drop_senders = {channel_of(room), through_seq, twice, ARRAY_LEN(twice)}});
 }
 
-static void raise_floor(struct rig *rig, uint64_t floor, uint64_t keeps_from)
+static void raise_floor(struct rig *rig, uint64_t floor)
 {
-    apply(rig, (struct command){COMMAND_RAISE_FLOOR, .raise_floor = {floor, keeps_from}});
+    apply(rig, (struct command){COMMAND_RAISE_FLOOR, .raise_floor = {floor}});
 }
 
 static void prove(struct rig *rig, uint64_t purged)
@@ -83,11 +84,9 @@ static void prove(struct rig *rig, uint64_t purged)
     apply(rig, (struct command){COMMAND_PROOF, .proof = {.applied = purged, .erased = purged, .purged = purged}});
 }
 
-static void drop_and_purge_records(struct rig *rig)
+static void purge_all(struct rig *rig)
 {
-    uint64_t last = rig->index[room_slot()];
-    raise_floor(rig, last, KEEPS_NONE);
-    prove(rig, last);
+    prove(rig, rig->index[room_slot()]);
 }
 
 enum hold_is { LIFTED, PLACED };
@@ -153,12 +152,12 @@ START_TEST(a_row_is_marked_and_then_removed)
 {
     struct rig rig = {0};
     begin(&rig);
-    uint64_t id = id_of(&rig, "ann");
-    drop_and_purge_records(&rig);
+    struct row_user_channel first = row_of(&rig, room, "ann");
+    purge_all(&rig);
 
     ck_assert_uint_eq(sweep(&rig, WINDOW).names, 1);
     ck_assert_int_eq(state_of(&rig, "ann"), IDLE);
-    ck_assert_uint_eq(id_of(&rig, "ann"), id);
+    assert_is_anns_row(&rig, first);
 
     ck_assert_uint_eq(sweep(&rig, WINDOW).names, 1);
     ck_assert_int_eq(state_of(&rig, "ann"), NONE);
@@ -172,37 +171,36 @@ START_TEST(a_row_is_marked_and_then_removed)
 }
 END_TEST
 
-START_TEST(a_row_waits_until_its_deletes_are_dropped)
+START_TEST(a_row_waits_until_its_deletes_are_purged)
 {
     struct rig rig = {0};
     uint64_t deleted = begin(&rig);
     drop(&rig, "ann", LAST_SEQ);
     uint64_t marked = rig.index[room_slot()];
-    prove(&rig, marked);
 
-    /* The record of a requested delete can stay below the floor. */
-    raise_floor(&rig, marked, /* keeps_from */ deleted);
+    prove(&rig, deleted - 1);
     drop(&rig, "ann", LAST_SEQ);
     ck_assert_uint_eq(row_of(&rig, room, "ann").idle_index, marked);
     ck_assert_uint_eq(sweep(&rig, WINDOW).names, 0);
 
-    /* A later delete does not matter, so a room that always has new ones loses its old senders too. */
+    /* The record may stay in the delete log. A later delete does not matter, so a room that always has new ones loses
+     * its old senders too. */
     send_and_delete(&rig, "bob");
-    raise_floor(&rig, marked, KEEPS_NONE);
+    prove(&rig, deleted);
     drop(&rig, "ann", LAST_SEQ);
     ck_assert_int_eq(state_of(&rig, "ann"), NONE);
     end(&rig);
 }
 END_TEST
 
-START_TEST(a_row_waits_until_its_deletes_are_purged)
+START_TEST(a_row_waits_for_the_purge_of_a_dropped_record)
 {
     struct rig rig = {0};
     uint64_t deleted = begin(&rig);
     drop(&rig, "ann", LAST_SEQ);
 
     /* The record has left the delete log, but some node may still have the bytes. */
-    raise_floor(&rig, deleted, KEEPS_NONE);
+    raise_floor(&rig, deleted);
     prove(&rig, deleted - 1);
     drop(&rig, "ann", LAST_SEQ);
     ck_assert_int_eq(state_of(&rig, "ann"), IDLE);
@@ -228,7 +226,7 @@ START_TEST(a_row_waits_for_records_without_a_name)
     drop(&rig, "ann", LAST_SEQ);
     ck_assert_int_eq(state_of(&rig, "ann"), IDLE);
 
-    drop_and_purge_records(&rig);
+    purge_all(&rig);
     drop(&rig, "ann", LAST_SEQ);
     ck_assert_int_eq(state_of(&rig, "ann"), NONE);
     end(&rig);
@@ -275,7 +273,7 @@ START_TEST(a_message_clears_the_mark)
         struct rig rig = {0};
         rig_open_memory(&rig);
         ck_assert_uint_eq(rig_append(&rig, room, message_from("text", "ann", "first")).seq, 1);
-        uint64_t id = id_of(&rig, "ann");
+        struct row_user_channel first = row_of(&rig, room, "ann");
         uint64_t last_seq = send_as(&rig, with & BOB_SENDS_LAST ? "bob" : "ann");
         rig_delete(&rig, room, 1, last_seq);
         drop(&rig, "ann", last_seq);
@@ -292,7 +290,7 @@ START_TEST(a_message_clears_the_mark)
         send_as(&rig, "ann");
 
         ck_assert_int_eq(state_of(&rig, "ann"), ACTIVE);
-        ck_assert_uint_eq(id_of(&rig, "ann"), id);
+        assert_is_anns_row(&rig, first);
         end(&rig);
     }
 }
@@ -303,7 +301,7 @@ START_TEST(a_message_after_the_removal_writes_a_new_row)
     struct rig rig = {0};
     begin(&rig);
     drop(&rig, "ann", LAST_SEQ);
-    drop_and_purge_records(&rig);
+    purge_all(&rig);
     drop(&rig, "ann", LAST_SEQ);
 
     ck_assert_uint_eq(send_as(&rig, "ann"), LAST_SEQ + 1);
@@ -318,7 +316,7 @@ START_TEST(a_hold_keeps_the_row)
     struct rig rig = {0};
     uint64_t revision = 0;
     begin(&rig);
-    drop_and_purge_records(&rig);
+    purge_all(&rig);
 
     /* A hold prevents the mark: the sweep plans none, and a command has no effect. */
     set_hold(&rig, ++revision, PLACED);
@@ -386,7 +384,6 @@ START_TEST(a_delta_has_marks_and_removals)
     /* Bob returns. */
     base = leader->index[room_slot()];
     send_as(leader, "bob");
-    raise_floor(leader, base, KEEPS_NONE);
     prove(leader, base);
     send_delta(&pair, base);
 
@@ -540,7 +537,7 @@ START_TEST(a_sweep_finds_exactly_the_departed_with_any_window)
         struct rig rig = {0};
         rig_open_memory(&rig);
         const struct crowd crowd = send_at_random(&rig, /* seed */ i);
-        drop_and_purge_records(&rig);
+        purge_all(&rig);
 
         sweep(&rig, windows[i]);
         assert_departed_are(&rig, &crowd, IDLE);
@@ -588,7 +585,7 @@ START_TEST(a_large_slot_is_swept_in_steps)
     /* The other user rows are in small channels without deletes. */
     for (uint32_t i = 0, number = 0; i < (rows - departed) / REGULARS; i++)
         fill_from(&rig, rig_next_channel(&rig, room_slot(), "c", &number), REGULARS, /* first */ i, REGULARS);
-    drop_and_purge_records(&rig);
+    purge_all(&rig);
 
     /* The first sweep marks the rows, and the second removes them. */
     for (int round = 0; round < 2; round++) {
@@ -605,7 +602,7 @@ END_TEST
 
 Suite *suite_senders(void)
 {
-    return UNIT_SUITE("senders", 300, a_row_is_marked_and_then_removed, a_row_waits_until_its_deletes_are_dropped,
+    return UNIT_SUITE("senders", 300, a_row_is_marked_and_then_removed, a_row_waits_for_the_purge_of_a_dropped_record,
                       a_row_waits_until_its_deletes_are_purged, a_row_waits_for_records_without_a_name,
                       a_message_after_the_plan_prevents_the_mark, too_many_messages_after_the_plan_prevent_the_mark,
                       a_message_clears_the_mark, a_message_after_the_removal_writes_a_new_row, a_hold_keeps_the_row,

@@ -97,7 +97,7 @@ static enum err restore(void)
     const struct restore_target target = {1, past->time_ms, MARGIN};
     enum err err = restore_add_sources(&sources, folder, &result.why);
     if (err == OK)
-        err = memrestore_run(sources.items, sources.count, &target, NULL, &result);
+        err = memrestore_run(sources.items, sources.count, &target, &result);
     restore_sources_done(&sources);
     return err;
 }

@@ -4,7 +4,7 @@
  * then continues as the next cluster, and is restored again.
  *
  * The model is the state machine itself. The result must be its state where the newest source ends, without the messages
- * that no source covers. test_undo.c has the model of an undo. */
+ * that no source covers. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -762,11 +762,11 @@ static struct memdisk *check_restore(struct run *run)
         decided[slot] = want->slots[slot].decided;
     }
     want->decider = past_state_at(run->past, decided);
-    enum err err = past_restore(run->past, want->sources, want->sources_count, NULL, &want->restore);
+    enum err err = past_restore(run->past, want->sources, want->sources_count, &want->restore);
     ck_assert_msg(err == OK, "%s", want->restore.why.text);
     check_result(run, want);
     if (one_in(run, 4))
-        past_compare_parts(run->past, want->sources, want->sources_count, NULL, &run->rng);
+        past_compare_parts(run->past, want->sources, want->sources_count, &run->rng);
 
     struct memdisk *ret = memdisk_clone(want->restore.disk);
     state_close(&want->decider);

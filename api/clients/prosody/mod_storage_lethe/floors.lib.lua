@@ -339,7 +339,6 @@ function Floors:carry_out(channel)
         elseif state.last_seq < record.floor then
             self.cluster.fail("waiting", "Lethe does not know these messages; a restore may bring them back")
         elseif record.floor > 0 then
-            -- The range includes what is gone already, so that no undo brings that back.
             deleted = deleted + self:delete_in_lethe(channel, { start_seq = 1, end_seq = record.floor })
         end
         record = not self:finish(key_of_channel(channel), record) and self:resolve(channel) or nil

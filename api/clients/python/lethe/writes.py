@@ -109,15 +109,9 @@ async def delete(net: Transport, channel: str, selection: Members, options: Memb
         deleted = await net.read(request)
         deleted["dry_run"] = False
         ranges = deleted["ranges"]
-
-        # The ranges have only the messages that are left. The node also learns what was asked for, so that no undo
-        # brings back those that are gone already. A channel without seqs may be a forgotten one.
-        asked = given({name: selection.get(name) for name in ("keep", "before")})
-        if not asked and deleted["last_seq"] == 0:
-            asked = {"keep": 0}
-        if ranges or asked:
+        if ranges:
             # With `clamp`, it also succeeds if the channel was forgotten meanwhile.
-            request.body = given(options | asked | {"ranges": ranges, "clamp": True})
+            request.body = given(options | {"ranges": ranges, "clamp": True})
             try:
                 deleted = await net.write(request, write)
             except OutcomeUnknown as error:

@@ -152,15 +152,11 @@ export async function deleteIn(
   if (!dryRun && !dependsOnState) return net.write(callWith(selection), write);
   const plan: Deleted = await net.read(callWith({ ...selection, dry_run: true }));
   if (dryRun) return plan;
+  if (plan.ranges.length === 0) return { ...plan, dry_run: false };
 
-  // The ranges have only the messages that are left. The node also learns what was asked for, so that no undo brings
-  // back those that are gone already. A channel without seqs may be a forgotten one.
-  let asked: Members | undefined = selection;
-  if (!("keep" in selection || "before" in selection)) asked = plan.last_seq === 0 ? { keep: 0 } : undefined;
-  if (plan.ranges.length === 0 && asked === undefined) return { ...plan, dry_run: false };
   try {
     // With `clamp`, it also succeeds if the channel was forgotten meanwhile.
-    return await net.write(callWith({ ...asked, ranges: plan.ranges, clamp: true }), write);
+    return await net.write(callWith({ ranges: plan.ranges, clamp: true }), write);
   } catch (error) {
     if (error instanceof OutcomeUnknown) error.problem.ranges = plan.ranges;
     throw error;
