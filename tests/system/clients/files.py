@@ -108,7 +108,7 @@ class Bucket:
         return name
 
     def copy(self, name, room):
-        """Names an object in a new room, as an undo does."""
+        """Names an object in a new room, as an import from a backup does."""
         with tempfile.NamedTemporaryFile("w") as file:
             print(json.dumps({"payload": name, "timestamp": int(1000 * NOW)}), file=file, flush=True)
             run([LETHECTL, "import", file.name, "--channel", self.prefix + room], LETHE_SERVER=self.node.address)
@@ -243,8 +243,7 @@ def test_an_orphan_outlasts_the_backups_and_then_goes(node):
 
     equal(bucket.sweeps(range(30)), {})
     check(bucket.prefix[2:] not in str(bucket.ledgers), "the ledger has the name of a channel")
-    node.ask("DELETE", bucket.send("restored", orphans[0])[1], expect=200)  # an undo, which no sweep sees
-    equal(bucket.sweeps(range(30, 65)), {63: orphans})
+    equal(bucket.sweeps(range(30, 34)), {32: orphans})
     equal(json.loads(bucket.ledgers["sweep.json"])["orphans"], {})
 
 
@@ -286,8 +285,8 @@ def test_days_count_while_full_backups_are_made(node):
 
     with proxy(node, with_backup) as server:
         name = bucket.orphan("team")
-        results = {day: sweep(day, day - day % 7) for day in (*range(6, 69, 7), 68, 69)}
-        equal({day: result for day, result in results.items() if result}, {69: [name]}, "weekly backups")
+        results = {day: sweep(day, day - day % 7) for day in (*range(6, 38, 7), 37, 38)}
+        equal({day: result for day, result in results.items() if result}, {38: [name]}, "weekly backups")
 
         early, grace = bucket.orphan("team"), 10 * DAY
         equal([sweep(70, 70, grace=grace), sweep(78, 70, grace=grace)], [[], []])

@@ -18,9 +18,9 @@ from .model import DAY, MARK, marks_in
 from .trends import DedupRows, Trends
 
 BACKUP_DAYS = 8  # the schedule keeps a week of full backups
-# The name of a guest leaves after about 33 days: one for her message, 30 for its record, and two purges. A node looks
-# for old records every ten real seconds, which are at most 5 days here. A late certificate keeps records for 7 more.
-GUEST_DAYS = 48
+# The name of a guest leaves after about four days: one for her message, two sweeps, and a purge. Each of these takes
+# real seconds, in which further days can pass here.
+GUEST_DAYS = 14
 ROW_KINDS = ("channel", "message", "deleted", "delete", "user_channel", "delete_job")
 PROBES = {  # their cost must not grow
     "page": ("GET", "/v1/channels/2/acme-archive/messages?limit=40", None),

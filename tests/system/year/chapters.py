@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The large events in the life of the cluster. The operator follows the guides. Each takes one day or more."""
+import glob
 import json
 import os
 import shutil
@@ -9,7 +10,7 @@ import time
 from tests.lib import BUILD, NEXT, PATIENCE, check, equal, free_port, wait_until
 from tests.lib.guides import YOURS, blocks_of
 
-from .model import HOUR, LIMIT_S, marks_in
+from .model import HOUR, LIMIT_S
 
 MEMBERS = "db1.example.org:11110, db2.example.org:11110, db3.example.org:11110"  # as in install.md
 SERVERS = "https://db1.example.org:5001,https://db2.example.org:5001,https://db3.example.org:5001"
@@ -269,44 +270,33 @@ def read_an_old_backup(life):
 
 
 def wrong_delete(life):
-    """A room is cleared by mistake, and that is noticed hours later. The operator tries the undo, as the guide says."""
+    """A room is cleared by mistake, and that is noticed hours later. Earlier backups still have its messages."""
     site, tenant = life.site, life.random.choice(life.tenants)
     room = tenant.archive  # nothing expires there
     file = room.messages[tenant.do_file(room)].file
     unwanted = tenant.send(room, tenant.new_message(tenant.name))
-    leaver = tenant.any_user()
-    tenant.fill(room, 2, leaver)
     life.ordinary_day(tenants=[other for other in life.tenants if other is not tenant])
 
     # Today's full backup is written. New messages and a delete follow, and the next hour's first backup has them.
-    tenant.fill(room, 1, tenant.name)
-    regretted = tenant.send(room, tenant.new_message(tenant.name))
+    tenant.fill(room, 2, tenant.name)
     all_marks = {message.mark for message in room.messages.values()}
     tenant.app("delete", room.channel, unwanted)
     room.remove([unwanted])
     life.clocks.step(HOUR)
     life.cron.run_frequent()
+    earlier = glob.glob(site.path("backups", "*-since-*.diff"))
 
-    # Before anyone notices the mistake, a message is deleted again, a user is erased, and the files are swept.
-    mistake = tenant.app("clear", room.channel)["delete_id"]
-    wanted = {one.mark for seq, one in room.messages.items() if one.sender != leaver and seq != regretted}
+    # Before anyone notices the mistake, the files are swept, and further backups are made.
+    wanted = {message.mark for message in room.messages.values()}
+    tenant.app("clear", room.channel)
     room.remove(room.messages)
-    tenant.app("delete", room.channel, regretted)
     tenant.fill(room, 1, tenant.name)  # "Where is everything?"
-    tenant.erase_user(leaver)
-    tenant.add_user()
     tenant.sweep()
     tenant.settle()
     for _ in range(2):
-        life.cron.run_frequent()
         life.clocks.step(HOUR)
+        life.cron.run_frequent()
 
-    _, find, _, back_up, _, undo, *_, erase_copies, _ = blocks_of("undo.md", "sh")
-    selection = "--operator cleanup --since -2d -o ndjson"
-    check(selection in find, f"undo.md no longer has '{selection}'")
-    site.as_you(find.replace(selection, f"{room.channel} -o ndjson | grep '\"{mistake}\"'") + back_up + undo)
-    returned = all_marks & set(marks_in(site.path("undone")))
-    site.as_you(erase_copies)
-
-    equal(returned, wanted, "what the undo brings back")
-    check(tenant.app("download", file), "the file of a message that has returned is gone")
+    found = life.auditor.restored_marks(life.auditor.full_backups()[-1], max(filter(os.path.exists, earlier)))
+    equal(all_marks & set(found), wanted, "what the backups from before the mistake have")
+    check(tenant.app("download", file), "the file of a message in these backups is gone")

@@ -19,7 +19,6 @@ from tests.system.clients.drivers import ProcessDriver, typescript_options
 from .model import DAY, HOUR, LIMIT_S, Message, Room
 
 HERE = os.path.dirname(__file__)
-RECORD_DAYS = 31  # from a guest's message until the record of its expiry is old
 STEPS = {  # and their weights
     "send": 24,
     "batch": 5,
@@ -37,7 +36,7 @@ STEPS = {  # and their weights
     "erase_user": 2,
     "import": 2,
 }
-GRACE_DAYS = 62  # of a sweep
+GRACE_DAYS = 31  # of a sweep
 STEPS_A_DAY = 10
 DELETES = ("one", "several", "range", "before", "keep", "erase")
 # Each limit ends half a day after a step of the clocks. So no message becomes due while the test looks at it.
@@ -276,11 +275,11 @@ class Tenant:
 
     def count_free_day(self):
         """A name stays while its room is held or a node is down (docs/guides/retention.md). Holds can follow each
-        other, so no number of calendar days is a limit. While polls pause, her record ages, but cannot be removed."""
+        other, so no number of calendar days is a limit. While polls pause, no purge can be proven."""
         may_remove = time.monotonic() > self.life.faults.polls_resume_at
         if all(node.is_running() for node in self.life.site.nodes):
             for guest in self.guests:
-                guest.free_days += not guest.room.is_held and (may_remove or guest.free_days < RECORD_DAYS)
+                guest.free_days += not guest.room.is_held and may_remove
 
     def do_file(self, room=None):
         room, message = room or self.random.choice(self.chats), self.new_message()

@@ -23,9 +23,7 @@ TAG_SIZE = 16
 MAX_ID_BYTES = 255
 FOLDER_LENGTH = 128  # file systems limit each part of a path
 DAY = 86_400
-# The shipped schedules keep a backup for up to 31 days. An undo from the last of them can bring a message back, and it
-# can be deleted again before a sweep sees it. The backups of that moment need the file for another 31 days.
-GRACE = 62 * DAY
+GRACE = 31 * DAY  # a restore needs the files of every backup, and the shipped schedules keep one for this long
 MAX_BACKUP_GAP = 8  # in days: weekly full backups, of which one is late
 FILE_ID = re.compile(r"sealed-[0-9a-f]{32}")
 OBJECT_NAME = re.compile(rf"([0-9]{{1,3}})/([a-z0-9_/-]+)/({FILE_ID.pattern})")
@@ -267,7 +265,7 @@ def next_ledger(saved: Ledger | None, cluster: Json) -> Ledger:
 
 
 class Search:
-    """Finds the files that no message names. It reads all channels, because an undo copies messages to a new one."""
+    """Finds the files that no message names. It reads all channels, because an import can copy messages to another."""
 
     def __init__(self, client: Client, file_ids: set[str]) -> None:
         self.client = client

@@ -17,11 +17,8 @@ const MAX_ID_BYTES = 255;
 /** File systems limit each part of a path to less than an escaped id can have. */
 const FOLDER = /.{1,128}/g;
 const DAY = 86_400_000;
-/**
- * The shipped schedules keep a backup for up to 31 days. An undo from the last of them can bring a message back, and it
- * can be deleted again before a sweep sees it. The backups of that moment need the file for another 31 days.
- */
-const GRACE = 62 * DAY;
+/** A restore needs the files of every backup, and the shipped schedules keep one for this long. */
+const GRACE = 31 * DAY;
 /** In days: weekly full backups, of which one is late. */
 const MAX_BACKUP_GAP = 8;
 const FILE_ID = /sealed-[0-9a-f]{32}/g;
@@ -54,7 +51,7 @@ export interface ObjectStore {
 export interface SweepOptions extends CallOptions {
   /** Reads only these channels, and sweeps only their objects. A limited token needs it. */
   prefix?: string;
-  /** Twice the time for which you keep backups. With 0, an orphan goes at once. Default: 62 days. */
+  /** The time for which you keep backups. With 0, an orphan goes at once. Default: 31 days. */
   grace?: number;
   dryRun?: boolean;
 }
@@ -316,7 +313,7 @@ async function failureOf(error: unknown, client: Client, signal: AbortSignal | u
   return error.message;
 }
 
-/** Finds the files that no message names. It reads all channels, because an undo copies messages to a new one. */
+/** Finds the files that no message names. It reads all channels, because an import can copy messages to another. */
 class Search {
   hasFound = false;
   /** By channel. */
