@@ -63,8 +63,7 @@ static enum err decode_delete_record(struct bytes key, struct bytes value, struc
 
     enum err err = record_delete_record_decode(key, value, extra, &ret->record);
     ret->channel = ret->record.channel;
-
-    return err == OK && ret->record.ranges_count == 0 ? ERR_CORRUPT : err;
+    return err;
 }
 
 /* Decodes a proof, a delete job or a user row. The key tells which it is. */

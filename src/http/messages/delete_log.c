@@ -388,8 +388,8 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
         jwrite_member_bool(out, "forgets", record->trace.is_last);
     }
 
-    jwrite_member_u64(out, "start_seq", count == 0 ? 0 : ranges[0].start);
-    jwrite_member_u64(out, "end_seq", count == 0 ? 0 : ranges[count - 1].end);
+    jwrite_member_u64(out, "start_seq", ranges[0].start);
+    jwrite_member_u64(out, "end_seq", ranges[count - 1].end);
     delete_reply_write_ranges(out, "ranges", ranges, count);
     if (delete_is_edit(&record->origin))
         jwrite_member_u64(out, "replaced_version", record->origin.replaced_version);

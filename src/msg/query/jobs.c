@@ -85,7 +85,7 @@ static struct msg_delete_job item_from_row(uint32_t slot, const struct row_delet
                                    .held_messages = row->held_messages,
                                    .ended_index = row->ended_index,
                                    .changed_index = row->changed_index,
-                                   .is_elsewhere = row->channels == JOB_CHANNELS_NONE};
+                                   .is_elsewhere = row->is_elsewhere};
 }
 
 /* The first delete of a job follows soon after its beginning. A search for it reads at most this many records. */

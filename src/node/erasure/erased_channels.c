@@ -104,13 +104,8 @@ static void add_selected(struct channel_search *search, const struct selection *
  * its selection. The job's row then lists the channels by their numbers instead. */
 static void add_channels_of_job(struct channel_search *search, const struct row_delete_job *job)
 {
-    if (job_has_users(job)) {
-        /* A job by user lists the channels in which its users had written. Fail if that list is incomplete. */
-        search->is_ok &= job->lists_user_channels;
-        queue_channel_numbers(search, job->user_channels);
-    } else if ((job->selection.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) != 0) {
-        /* The selection no longer names its channels, so use their numbers. Fail if the job has not kept them. */
-        search->is_ok &= job->channels != JOB_CHANNELS_UNKNOWN;
+    if ((job->selection.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) != 0 || job_has_users(job)) {
+        search->is_ok &= job->lists_channels;
         queue_channel_numbers(search, job->channel_numbers);
     } else {
         /* The selection still says which channels are meant. */

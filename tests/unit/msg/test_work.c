@@ -495,7 +495,7 @@ START_TEST(no_job_lists_its_channels_after_a_part_of_an_end)
     for (int job = JOB; job <= SECOND_JOB; job++) {
         ck_assert(store_iter_next(iter));
         ck_assert(job_concerns_erasures(store_iter_delete_job(iter)));
-        ck_assert(!store_iter_delete_job(iter)->lists_user_channels);
+        ck_assert(!store_iter_delete_job(iter)->lists_channels);
     }
     ck_assert_int_eq(store_iter_done(iter), OK);
     end();
