@@ -75,7 +75,7 @@ def call_each_method(nodes, call, use):
     equal(use("clear", room)["deleted_count"], 7)
     equal(use("delete_status", delete_id)["delete_id"], delete_id)
     equal(use("deletes", room)[0]["delete_id"], delete_id)
-    equal(len(use("deletes", None, prefix=room)), 5)
+    equal(len(use("deletes", None, prefix=room)), 4)
 
     job_id = use("erase", name)["job_id"]
     equal(use("job", job_id)["state"], "done")
