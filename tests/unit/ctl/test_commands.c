@@ -225,6 +225,27 @@ START_TEST(test_delete_never_takes_newer_messages)
 }
 END_TEST
 
+/* Only an erasure follows a dry run that has found no message, and only if that has ranges. */
+START_TEST(test_delete_sends_nothing_in_vain)
+{
+    static struct probe probe;
+    static const char gone[] = "{\"ranges\":[{\"start_seq\":1,\"end_seq\":3}],\"deleted_count\":0}";
+    static const char erasure[] = "{\"ranges\":[{\"start_seq\":1,\"end_seq\":3}],\"erase\":true}";
+
+    probe = (struct probe){.rows = {{"POST /v1/channels/2/a/deletes", gone, .times = 1}}};
+    ck_assert_int_eq(PROBE(&probe, "delete", "2/a", "1-3"), CTL_OK);
+
+    probe = (struct probe){.rows = {{"POST /v1/channels/2/a/deletes", "{\"ranges\":[]}", .times = 1}}};
+    ck_assert_int_eq(PROBE(&probe, "delete", "2/a", "--all", "--erase"), CTL_OK);
+
+    probe = (struct probe){.rows = {{"POST /v1/channels/2/a/deletes", gone}}};
+    ck_assert_int_eq(PROBE(&probe, "delete", "2/a", "--all", "--erase", "--yes"), CTL_OK);
+    ck_assert(probe_sent(&probe, erasure));
+
+    ck_assert_int_eq(PROBE(&probe, "delete", "2/a", "1-3", "--keep=1", "--yes"), CTL_USAGE);
+}
+END_TEST
+
 START_TEST(test_import)
 {
     char *dir = unit_temp_dir();
@@ -295,6 +316,6 @@ Suite *suite_commands(void)
 {
     return UNIT_SUITE("commands", 60, test_usage, test_leading_flags, test_exit_codes, test_health,
                       test_health_of_several, test_delete_asks_before_it_sends, test_delete_takes_many_seqs,
-                      test_long_deletes_have_several_ids, test_delete_never_takes_newer_messages, test_import,
-                      test_export);
+                      test_long_deletes_have_several_ids, test_delete_never_takes_newer_messages,
+                      test_delete_sends_nothing_in_vain, test_import, test_export);
 }
