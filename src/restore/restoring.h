@@ -20,6 +20,7 @@ struct restore {
     struct restore_plan plan;
     const char *first_source_name; /* name of the first source, which determines the plan's cluster */
     struct cluster_identity clusters[RESTORE_SOURCES_MAX]; /* of each source */
+    bool is_empty[RESTORE_SOURCES_MAX];                    /* the source is a node that has only started empty */
     struct file files[RESTORE_SOURCES_MAX];
     uint32_t files_count;
     bool has_full_backup;
