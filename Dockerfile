@@ -29,8 +29,7 @@ CMD ["scripts/demo"]
 
 FROM ${BASE}
 COPY --from=build /src/build/deb/lethe_*.deb /tmp/
-# The user exists before the package, so that its id is fixed. age, curl and rclone are for the script offsite, which
-# sends backups to a bucket.
+# The user exists before the package, so that its id is fixed. age, curl and rclone are for the script backup.
 RUN groupadd --system --gid 10001 lethe \
     && useradd --system --uid 10001 --gid lethe --home-dir /var/lib/lethe --shell /usr/sbin/nologin lethe \
     && apt-get -q update \

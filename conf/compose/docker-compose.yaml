@@ -81,6 +81,7 @@ services:
     security_opt: ["no-new-privileges:true"]
     environment:
       LETHE_SERVER: http-1:5001,http-2:5001,http-3:5001
+      BACKUP_PLACE: /backups
     networks: [clients]
 
   # Runs only with `docker compose run`, which also sets the user, and mounts a folder of this machine at /proofs; see

@@ -23,15 +23,15 @@ $(BUILD)/tools/newer: $(PLAIN)/tests/lib/tools/newer.o $(call archives,store $(N
 # Preloaded into lethed: makes the n-th call of a function fail, or changes the clock.
 $(BUILD)/tools/preload.so: tests/lib/tools/preload.c
 # Preloaded into all programs of `make year`: changes the clocks, and gives the nodes the host names of the guides.
-$(BUILD)/tools/year.so: tests/lib/tools/hosts.c
-$(BUILD)/tools/preload.so $(BUILD)/tools/year.so: tests/lib/tools/clock.c
+$(BUILD)/tools/hosts.so: tests/lib/tools/hosts.c
+$(BUILD)/tools/preload.so $(BUILD)/tools/hosts.so: tests/lib/tools/clock.c
 	@mkdir -p $(@D)
 	$(say) CC $@
 	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -U_FORTIFY_SOURCE -fno-builtin -Wall -Wextra $(filter -Werror,$(WARN)) \
 	    -fPIC -shared -o $@ $(filter-out %/clock.c,$^) -ldl
 
 .PHONY: cluster cluster-run soak cluster-checkers failpoints cluster-tools
-cluster-tools: $(BUILD)/tools/edit-rows $(BUILD)/tools/newer $(BUILD)/tools/preload.so $(BUILD)/tools/year.so next
+cluster-tools: $(BUILD)/tools/edit-rows $(BUILD)/tools/newer $(BUILD)/tools/preload.so $(BUILD)/tools/hosts.so next
 
 failpoints: all ## build lethed with failpoints (LETHE_FAIL=list) and mutants (LETHE_MUTANT=name), in $(BUILD)-failpoints
 	$(Q)$(MAKE) --no-print-directory FAILPOINTS=1 BUILD=$(BUILD)-failpoints $(BUILD)-failpoints/bin/lethed
@@ -72,7 +72,7 @@ soak-random:
 	TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(RUN_STEPS) mutants \
 	    -- "fuzz-live LIVE_SECONDS=60" generated-check "clients-check FULL=1" kubernetes-check "prosody-check SEED=$$seed FULL=1" \
 	    "prosody-histories SEED=$$seed SEEDS=20" \
-	    "fuzz-api REQUESTS=100000 SEED=$$seed" "ops-check T=test_s3" "$(TSAN) unit T=http" \
+	    "fuzz-api REQUESTS=100000 SEED=$$seed" "$(TSAN) unit T=http" \
 	    -- "nice: sim SEED=$$seed N=4000" "nice: sim-rocks SEED=$$seed N=200" \
 	    -- "nice: unit ROUNDS=3" "nice: $(ASAN) scenario" "nice: $(ASAN) sim SEED=$$seed N=400"
 

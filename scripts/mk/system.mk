@@ -26,6 +26,10 @@ certificates-check: all ## check true and forged certificates with lethectl and 
 year: all cluster-tools ## live a year of a cluster with everything on, in about 20 minutes (SEED= DAYS=)
 	$(Q)$(RUN_SUITE).system.year.run $(CLUSTER_SEED) $(if $(DAYS),--days $(DAYS))
 
+.PHONY: recovery-check
+recovery-check: all $(BUILD)/tools/hosts.so ## follow the guides for backups, restores and wrong deletes; S3 needs Go (T=name)
+	$(Q)$(RUN_SUITE).system.recovery.run $(T)
+
 .PHONY: files-check
 files-check: all ## test the sealed files of both clients (T=name)
 	$(Q)$(RUN_SUITE).system.clients.files $(T)

@@ -50,7 +50,7 @@ test-all: ## a quarter of an hour: install more tools, and run the tests of CI t
 	    -- alerts-check ui-check assistant-check "clients-check PLACES=chromium" readme-check demo-check chat-check \
 	    -- "year DAYS=30 SEED=1" ops-check proxy-check files-check man-check \
 	    -- guide-check "fuzz-live LIVE_SECONDS=6" prosody-check formats-check certificates-check install-check valgrind \
-	    -- forwarded-check \
+	    -- forwarded-check recovery-check \
 	    -- "nice: build: $(ASAN) -j$(JOBS) sanitized-programs" fuzz-api "nice: $(ASAN) unit ROUNDS=0.2" \
 	       "nice: $(ASAN) fuzz-replay" "nice: $(ASAN) sim N=20" \
 	    -- "nice: mutants-quick" "nice: build: $(TSAN) -j$(JOBS) threaded-programs" "$(TSAN) unit-threads ROUNDS=0.2" \

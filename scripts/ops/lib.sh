@@ -35,6 +35,30 @@ usage_error() {
     die 2 "$*; try --help"
 }
 
+# confirm QUESTION: exits unless the user agrees. The caller handles --yes.
+confirm() {
+    [ -t 0 ] || die 2 "there is no terminal to ask on: use --yes"
+    printf '%s [y/N] ' "$*" >&2
+    read -r ops_answer || ops_answer=no
+    case $ops_answer in
+    [yY] | [yY][eE][sS]) ;;
+    *) die 1 "not confirmed" ;;
+    esac
+}
+
+# in_pipe COMMAND...: runs a command of a pipeline, and notes a failure. sh reports only how the last command ended.
+in_pipe() {
+    "$@" || : >"$ops_dir/pipe-failed"
+}
+
+# pipe_succeeded: whether no command of in_pipe has failed since the last call
+pipe_succeeded() {
+    [ ! -e "$ops_dir/pipe-failed" ] || {
+        rm "$ops_dir/pipe-failed"
+        return 1
+    }
+}
+
 # is_number STRING
 is_number() {
     case $1 in
@@ -161,75 +185,4 @@ problem() {
     fi
     detail=$(json_string detail)
     echo "$ops_status $(json_string code): ${detail:-$(head -c 200 "$ops_reply")}"
-}
-
-# ---- which backups a schedule keeps ----
-#
-# The name of a backup is [CLUSTER/]NUMBER-TIME..., and that of a differential one contains -since-NUMBER, the number of
-# its full backup. The numbers give the order, because a clock can jump. Two runs that overlap may have the same number.
-ops_backup_pattern='[0-9]{8}-[0-9]{8}T[0-9]{6}Z'
-
-# next_backup: reads the names of the existing backups, and prints NUMBER-TIME for a new one
-next_backup() {
-    awk -v now="$(date -u +%Y%m%dT%H%M%SZ)" '
-    { sub(/.*\//, ""); number = substr($0, 1, 8) + 0 }
-    number > highest { highest = number }
-    END { printf "%08d-%s\n", highest + 1, now }'
-}
-
-# number_of NAME: prints the number of a backup
-number_of() {
-    set -- "${1##*/}"
-    echo "${1%%-*}"
-}
-
-# unneeded_backups DAYS: reads the names of all complete backups, the newest last. Prints those that no recovery needs,
-# the differential ones first. These are needed, for each cluster by itself:
-#
-#   - the full backups of the last DAYS days that have one
-#   - the newest differential backup, and the first one of each of the last 50 hours that have one. That covers two
-#     days, and the hour before a mistake. If differential backups stop, they go when four later days have a full one
-#   - the full backups that these differential backups continue
-#
-# The rule counts backups, and does not read the clock. So only new backups displace old ones: a week of failures costs
-# nothing, and a jump of the clock counts as one hour and one day.
-unneeded_backups() {
-    awk -v days_kept="$1" -v hours_kept=50 -v days_overtaking=4 '
-    NF {
-        name[++count] = $0
-        cluster[count] = substr($0, 1, index($0, "/"))
-        rest = substr($0, index($0, "/") + 1)
-        number[count] = substr(rest, 1, 8)
-        day[count] = substr(rest, 10, 8)
-        if (match(rest, /-since-/)) {
-            base[count] = substr(rest, RSTART + RLENGTH, 8)
-            hour = substr(rest, 10, 11)
-            begins_hour[count] = hour != last_hour[cluster[count]]
-            last_hour[cluster[count]] = hour
-            newest[cluster[count]] = count
-        }
-    }
-
-    END {
-        for (i = count; i > 0; i--) {
-            c = cluster[i]
-            if (!(i in base)) {
-                days[c] += day[i] != last_day[c]
-                last_day[c] = day[i]
-                is_old[i] = days[c] > days_kept
-                continue
-            }
-
-            is_recent = hours[c] < hours_kept && days[c] < days_overtaking
-            hours[c] += begins_hour[i]
-            if (is_recent && (begins_hour[i] || i == newest[c]))
-                is_continued[c base[i]] = 1
-            else
-                print name[i]
-        }
-
-        for (i = 1; i <= count; i++)
-            if (is_old[i] && !is_continued[cluster[i] number[i]])
-                print name[i]
-    }'
 }

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""bench-restore: restores nine nodes in three zones in nine parts, as docs/guides/restore-in-parts.md says.
+"""bench-restore: restores nine nodes in three zones in nine parts, as docs/guides/restore.md says.
 
     python3 -m tests.bench.restore [--gb N] [--output PAGE]
 
@@ -87,17 +87,18 @@ def make_backups(folder, count):
     with Nodes(count=1) as source:
         node = source.node(1)
 
-        def back_up(kind):
+        def back_up():
             script = os.path.join(lib.ROOT, "scripts", "ops", "backup")
-            lib.run([script, kind, folder, "--server", node.address], HOURS, PATH=f"{lib.BIN}:{os.environ['PATH']}")
+            path = f"{lib.BIN}:{os.environ['PATH']}"
+            lib.run([script, "save", "--server", node.address], HOURS, PATH=path, BACKUP_PLACE=folder)
 
         step(f"storing {count:,} messages")
         send(node, range(count * 99 // 100))
         step("backing up")
-        back_up("full")
+        back_up()
         send(node, range(count * 99 // 100, count))
         node.insist("DELETE", f"/v1/channels/2/{CHANNELS[0]}/messages/1", expect=200)
-        back_up("differential")
+        back_up()
         step("reading the source")
         found = fingerprints(node)
     lib.equal(len(found), count - 1, "messages of the source")

@@ -9,7 +9,7 @@ TARGETS = {  # figure: title, format, highest value
 ABOUT = """\
 ## A restore in parts
 
-Nine nodes in three zones are [restored in nine parts](guides/restore-in-parts.md) from a full and a differential
+Nine nodes in three zones are [restored in nine parts](guides/restore.md) from a full and a differential
 backup. The messages have 256 KiB of random bytes, and are spread evenly over 64 slots. Each slot has three replicas, so
 the share of a node is a third of all messages. Bytes count from the restore until the cluster is healthy.
 """

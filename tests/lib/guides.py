@@ -15,36 +15,40 @@ QUESTION = re.compile(r"\[y/n\] $", re.I)
 SECONDS = 600
 
 
-def blocks_of(page, language, before=None):
+def blocks_of(page, language, before=None, without=None):
     with open(os.path.join(ROOT, "docs", "guides", page), encoding="utf-8") as file:
         text = file.read()
     if before:
         text, heading, _ = text.partition(f"\n{before}\n")
         check(heading, f"{page} no longer has '{before}'")
+    if without:
+        text, count = re.subn(rf"(?ms)^{re.escape(without)}\n.*?(?=^##)", "", text)
+        check(count == 1, f"{page} no longer has '{without}'")
     return re.findall(rf"^```{language}\n(.*?)^```", text, re.M | re.S)
 
 
-def commands_of(page, replaced=None, before=None):
+def commands_of(page, replaced=None, before=None, without=None):
     """The ```sh blocks of a guide, as one reader types them.
 
     replaced: {text of the guide: the reader's own}, such as the name of a token.
-    before: the heading at which this reader stops."""
-    blocks = blocks_of(page, "sh", before)
+    before: the heading at which this reader stops.
+    without: the heading of a section that this reader skips."""
+    blocks = blocks_of(page, "sh", before, without)
     for old, new in (replaced or {}).items():
         check(any(old in block for block in blocks), f"{page} no longer has '{old}'")
         blocks = [block.replace(old, new) for block in blocks]
     return blocks
 
 
-def cron_commands(page):
-    """Returns (the five fields of the time, the command) for each line of the page's crontab."""
-    rows = [line.split(None, 5) for line in blocks_of(page, "crontab")[0].splitlines()]
-    return [(row[:5], row[5].replace("\\%", "%")) for row in rows]
+def cron_command(page):
+    """The command of the page's crontab, which must have one line."""
+    (line,) = blocks_of(page, "crontab")[0].splitlines()
+    return line.split(None, 5)[5]
 
 
 def places_of(block, nodes):
     """Returns the hosts and the user that the first line of a block names. The user is None if it names none."""
-    place = re.match(r"# on (.+?)(?:, as (root|root or lethe))?\n", block)
+    place = re.match(r"# on (.+?)(?:, as (root))?\n", block)
     check(place, f"this block does not say where it runs:\n{block}")
     named = {"your machine": [YOURS], "each node": nodes}
     return [host for name in re.split(" and (?:on )?", place[1]) for host in named.get(name, [name])], place[2]

@@ -239,9 +239,7 @@ class Kube:
             case ["scale", "statefulset/lethe", "--replicas=0"]:
                 for pod in self.pods:
                     self.stop(pod)
-            case ["apply", "-f", "conf/kubernetes/rescue/pod.yaml"]:
-                docker("run", "-d", *self.run_words("lethe-rescue", self.objects["Pod", "lethe-rescue"]))
-            case ["apply", "-f", "-"]:  # the rescue pod with another claim
+            case ["apply", "-f", "-"]:  # the rescue pod
                 docker("run", "-d", *self.run_words("lethe-rescue", yaml.safe_load(sys.stdin)))
             case ["apply", "-f", "conf/kubernetes/backups.yaml"] | ["wait", *_]:
                 pass  # the tests run the jobs, and the other commands return when they are done

@@ -11,9 +11,9 @@ import ssl
 import sys
 import tempfile
 
-from tests.lib import BIN, ROOT, Connection, Skip, background, check, equal, free_port, retry, run
+from tests.lib import BIN, ROOT, Connection, Skip, check, equal, free_port, retry, run
+from tests.lib.s3 import s3_server
 from tests.system.kubernetes.run import MANIFESTS, load
-from tests.system.ops.offsite import build_s3_server
 
 from .engine import docker
 from .kubectl import UNVERIFIED, Kube
@@ -57,6 +57,11 @@ class Pods(Kube):
         lethed = f'lethed() {{ docker run --rm -u 0 -v "$PWD:/here" -w /here {self.image} "$@"; }}\n'
         kubectl = f'kubectl() {{ {sys.executable} -m tests.system.docker.kubectl "$PWD" "$@"; }}\n'
         return run(["sh", "-ec", lethed + kubectl + script], 900, False, self.folder, PYTHONPATH=ROOT, **environment)[1]
+
+    def sh_with_port(self, script, **environment):
+        """Also with the tools of your machine. The published port stands in for `kubectl port-forward`."""
+        environment.update(HOME=str(self.folder), PATH=f"{BIN}:{os.environ['PATH']}", AWS_CA_BUNDLE="")
+        return self.sh(script.replace(":5001", f":{self.ports['lethe-0']}"), **environment)
 
     def token(self, name):
         return (self.folder / "certs" / f"{name}.token").read_text(encoding="utf-8").strip()
@@ -118,9 +123,7 @@ def erasure_is_saved_outside(one):
     """the commands of 'Erase a person' leave their files on your machine, and none in a volume"""
     body = {"payload": "secret", "from_uid": "ann", "client_msg_no": "secret"}
     retry(lambda: one.call(1, "POST", "/v1/channels/2/erased/messages", body)[0] in (200, 201), PATIENCE, "a send")
-    # The published port stands in for `kubectl port-forward`.
-    script = commands("Erase a person")[0].replace(":5001", f":{one.ports['lethe-0']}")
-    text = one.sh(script, HOME=str(one.folder), PATH=f"{BIN}:{os.environ['PATH']}")
+    text = one.sh_with_port(commands("Erase a person")[0])
     check("VALID: 1 message was erased" in text, text)
     equal([path.parent.name for path in one.folder.rglob("4712.json*")], ["proofs"] * 2, "the folders of the files")
 
@@ -188,7 +191,7 @@ def pod_loses_its_volume(one):
 
 
 def pods_lose_two_volumes(one):
-    """they wait and say why; the commands of 'Two lost volumes' bring the cluster back"""
+    """they wait and say why; the commands of 'Restore' bring the cluster back"""
     with Load(one) as work:
         work.pause()
         for pod in one.pods[1:]:
@@ -200,33 +203,34 @@ def pods_lose_two_volumes(one):
         check_waiting(one)
         retry(lambda: not any(one.probe(pod, "readinessProbe") for pod in one.pods), PATIENCE, "no pod is ready")
         check(all(one.probe(pod, "livenessProbe") for pod in one.pods), "a pod would be restarted")
-        one.sh("".join(commands("Two lost volumes")))
+        restore, start, _, erase = commands("Restore")
+        one.sh(re.sub(".* fetch .*", "", restore) + start + erase, FIRST="lethe-0", SOURCES="data")
     return work.note
 
 
 def jobs_save_and_restore(one):
-    """the CronJobs send a full and a differential backup to a bucket; the commands of 'Restore' do not bring a deleted
-    message back"""
+    """the CronJob sends a full and a differential backup to a bucket; the commands of 'Restore' do not bring a deleted
+    message back, and leave no secret in a volume"""
 
     def must(method, path, body=None):
         retry(lambda: one.call(1, method, path, body)[0] in (200, 201), PATIENCE, f"{method} {path}")
 
     if shutil.which("age-keygen") is None:
         raise Skip("there is no age")
-    address = f"{one.gateway()}:{free_port()}"
-    one.servers.enter_context(background([build_s3_server(), "-backend", "memory", "-host", address]))
-    one.sh(commands("Back up")[0], S3_ENDPOINT=f"http://{address}", S3_KEY_ID="id", S3_SECRET="secret")
+    url = one.servers.enter_context(s3_server(one.gateway()))
+    one.sh(commands("Back up")[0], S3_ENDPOINT=url, S3_KEY_ID="id", S3_SECRET="the-secret-of-s3")
     for text in ("stays", "goes"):
         must("POST", MESSAGES, {"payload": text, "client_msg_no": text})
-    text = one.run_job("lethe-backup")
-    equal(len(re.findall("^sent ", text, re.M)), 1, text)
+    one.run_job("lethe-backup")
     must(
         "DELETE",
         MESSAGES + "?start_seq={0}&end_seq={0}".format(one.call(1, "GET", MESSAGES + "?after_seq=0")[1]["last_seq"]),
     )
-    one.run_job("lethe-differential")
+    one.run_job("lethe-backup")
     must("POST", MESSAGES, {"payload": "after the backup", "client_msg_no": "after"})
-    one.sh("".join(commands("Restore")))
+    one.sh_with_port("".join(commands("Restore")), FIRST="lethe-1", SOURCES="/tmp/sources")
+    one.run_job("lethe-backup")
+    equal(run(["grep", "-rlE", "AGE-SECRET-KEY|the-secret-of-s3", one.folder / "claims"], 300, True)[1], "", "secrets")
     for node in NODES:
         status, page = one.call(node, "GET", MESSAGES + "?after_seq=0&consistency=local")
         equal((status, [message["payload"] for message in page.get("messages", [])]), (200, ["stays"]), page)

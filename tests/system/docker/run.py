@@ -552,11 +552,10 @@ def saves_and_restores(one):
         os.chmod(saved, 0o777)  # for the user of the containers
         one.follow_readme("Backups", SAVED=saved)
         one.delete(1, CHANNELS[3], 20, 22)
-        one.sh(
-            f'cd "{os.path.dirname(COMPOSE_FILE)}"; docker compose run --rm -T -v "{saved}:/b" backup differential /b'
+        one.follow_readme("Backups", SAVED=saved)
+        one.follow_readme(
+            "Steps 2 and 3", "Step 5", "Step 6", "Backups", SAVED=saved, FIRST="node2", SOURCES="/backups"
         )
-        one.follow_readme("Restore", SAVED=saved)
-        one.follow_readme("After a restore")
     one.wait_ready(NODES)
     one.check_equal()
 
@@ -709,7 +708,8 @@ def waits_after_two_lost_volumes(one):
         work.resume()
         one.follow_readme("A lost volume")
         check_waiting(one)
-        one.follow_readme("Two lost volumes")
+        with tempfile.TemporaryDirectory() as empty:
+            one.follow_readme("Steps 2 and 3", "Step 6", SAVED=empty, FIRST="node1", SOURCES="data")
         one.wait_ready(NODES)
     one.send_round(NODES, 60, 3)
     one.check_equal()

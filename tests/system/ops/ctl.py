@@ -138,7 +138,7 @@ def test_commands_in_documents(cluster):
         "back-up",
         "restore",
         "lose-a-volume",
-        "lose-the-majority",
+        "wrong-delete",
         "one-to-three",
         "grow",
         "upgrade",

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests scripts/ops and scripts/cluster.sh with three nodes, and with a server that has scripted replies; then lethectl
-(ctl.py), the data of the demo (demo.py), copies of backups (offsite.py), and their schedules (schedules.py). The
+(ctl.py), the data of the demo (demo.py), and backups (backups.py). The
 arguments select tests by a part of their name."""
 import contextlib
 import http.server
@@ -34,12 +34,12 @@ from tests.lib import (
     wait_until,
 )
 
-from . import ctl, demo, offsite, schedules
+from . import backups, ctl, demo
 from .script_cluster import SCRIPT, ScriptCluster
 
 OPS = os.path.join(ROOT, "scripts", "ops")
 NODES = (1, 2, 3)
-SCRIPTS = ("rolling-restart", "offsite")
+SCRIPTS = ("rolling-restart", "backup", "restore")
 
 
 def ops(name, *words, server="", token="", **environment):
@@ -127,29 +127,31 @@ def test_usage_errors_send_nothing():
             ("rolling-restart", "--command", "true", "--wait", "long"),
             ("rolling-restart", "--command", "true", "--server"),
             ("rolling-restart", "--command", "true", "--timeout", "1"),
-            ("offsite", "list"),
-            ("offsite", "list", "--keys"),
         ]
         + [
-            ("offsite", "--backups", "b", "--keys", "k", *words.split())
+            tuple(words.split())
             for words in (
-                "",
-                "lost",
-                "list x",
-                "list -- x",
-                "differential",
-                "backup --recipient r x",
-                "remove",
-                "remove x y",
-                "backup --recipient r --expire-after 0d",
-                "restore --identity i -- --yes",
-                "restore x -- --yes",
+                "backup",
+                "backup full",
+                "backup save folder",
+                "backup save --before now",
+                "backup fetch",
+                "backup fetch a b",
+                "backup fetch a --replace",
+                "backup fetch a --before never",
+                "backup fetch a --identity",
+                "restore",
+                "restore --from",
+                "restore a a",
+                "restore --backups-only a",
+                "restore --seq-margin 0 a",
+                "restore --aside /var/lib/lethe/old a",
             )
         ]
     )
     with Scripted() as server:
         for name, *words in lines:
-            code, out, err = ops(name, *words, server=server.name)
+            code, out, err = ops(name, *words, server=server.name, BACKUP_PLACE=OPS)
             check(code == 2 and err.startswith(name + ": ") and not out, f"{name} {words}: {code} {out} {err}")
         check(server.requests == [], f"sent: {server.requests}")
 
@@ -485,7 +487,4 @@ if __name__ == "__main__":
     runner = Runner(sys.argv[1:]).run_all(tests_in(globals()), ScriptCluster)
     runner.run_all(tests_in(vars(ctl), "ctl."), steady_cluster)
     runner.run_all(tests_in(vars(demo), "demo."), contextlib.nullcontext)
-    runner.run_all(tests_in(vars(schedules), "schedules."), contextlib.nullcontext)
-    if "test_s3" not in sys.argv:  # building the server takes a minute, so only `make soak` asks for this test
-        del offsite.test_s3
-    sys.exit(runner.run_all(tests_in(vars(offsite), "offsite."), steady_cluster).finish())
+    sys.exit(runner.run_all(tests_in(vars(backups), "backups."), contextlib.nullcontext).finish())

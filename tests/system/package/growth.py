@@ -83,7 +83,7 @@ def install_one_node(site):
         "lethectl retention set logs --channel-type 3 --max-age 30d --yes; "
         "lethectl hold set lawsuit --channel-type 4 --reason test; "
         "lethectl consumer set index --channel-type 5; "
-        f"mkdir backups; {FULL}"
+        f"mkdir backups; echo export BACKUP_PLACE=$PWD/backups >>lethe.env; . ./lethe.env; {FULL}"
     )
     erase(site, "before")
     check_valid(site, "before", "keys.txt")

@@ -10,7 +10,7 @@ import json
 import sys
 
 from tests.lib import check, equal, retry
-from tests.lib.guides import YOURS, cron_commands
+from tests.lib.guides import YOURS, cron_command
 from tests.system.docker.engine import docker, run_in_turn
 
 from .machines import YOU, Machines
@@ -18,8 +18,8 @@ from .run import read_options
 
 PATIENCE = 120
 ROOM = "2/room-test"
-FULL = "/usr/share/lethe/ops/backup full backups"
-DIFFERENTIAL = "/usr/share/lethe/ops/backup differential backups"
+FULL = "/usr/share/lethe/ops/backup save --full"
+DIFFERENTIAL = "/usr/share/lethe/ops/backup save"
 
 
 def server(node):
@@ -151,10 +151,10 @@ def monitor(site):
 
 
 def back_up(site):
-    """the commands and the lines for cron write a full and a differential backup"""
-    site.follow("back-up.md")
+    """the commands and the line for cron write a full and a differential backup"""
+    site.follow("back-up.md", without="### S3")
     site.as_you("rm backups/*")
-    for _, command in cron_commands("back-up.md"):
+    for _ in range(2):
         docker(
             "exec",
             "-u",
@@ -163,10 +163,10 @@ def back_up(site):
             "sh",
             "-c",
             'exec env -i HOME="$HOME" PATH=/usr/bin:/bin sh -c "$0"',
-            command,
+            cron_command("back-up.md"),
             seconds=PATIENCE,
         )
-    site.as_you("lethectl backup verify backups/*.full && lethectl backup verify backups/newest.diff")
+    site.as_you("lethectl backup verify backups/*.full && lethectl backup verify backups/*.diff")
 
 
 def lose_a_volume(site):
@@ -181,45 +181,30 @@ def lose_a_volume(site):
     check_serves(site)
 
 
-def restore(site, user):
+def restore(site):
+    """all nodes are lost; the backups are restored, without the message that was deleted after the full one"""
     site.as_you(FULL)
     send(site)
     delete_oldest(site)
     site.as_you(f"{DIFFERENTIAL}; lethectl send {ROOM} after-the-backup")
-    site.follow("restore.md", user)
+    for node in site.nodes:
+        lose_data(site, node)
+    site.follow("restore.md")
     check_serves(site)
 
 
-def restore_as_root(site):
-    """the backup is restored, without the message that was deleted after it"""
-    restore(site, "root")
-
-
-def restore_as_lethe(site):
-    """the same as the user of the service"""
-    restore(site, "lethe")
-
-
-def lose_the_majority(site, user):
-    site.sh("db1", "systemctl stop lethed")
+def lose_the_majority(site):
+    """the last node and the backups give a cluster, without the message whose delete that node has missed"""
+    site.sh("db3", "systemctl stop lethed")
     retry(lambda: site.as_you(DIFFERENTIAL) or True, PATIENCE, "two nodes serve")
     delete_oldest(site)
     site.as_you(DIFFERENTIAL)
+    lose_data(site, "db1")
     lose_data(site, "db2")
-    lose_data(site, "db3")
-    site.sh("db1", "systemctl start lethed")
-    site.follow("lose-the-majority.md", user)
+    for node in site.nodes:
+        site.sh(node, "systemctl start lethed")
+    site.follow("restore.md")
     check_serves(site)
-
-
-def lose_the_majority_as_root(site):
-    """the last node and the backups give a cluster, without the message whose delete that node has missed"""
-    lose_the_majority(site, "root")
-
-
-def lose_the_majority_as_lethe(site):
-    """the same as the user of the service"""
-    lose_the_majority(site, "lethe")
 
 
 def grow(site):
@@ -265,10 +250,8 @@ TESTS = [
     monitor,
     back_up,
     lose_a_volume,
-    restore_as_root,
-    restore_as_lethe,
-    lose_the_majority_as_root,
-    lose_the_majority_as_lethe,
+    restore,
+    lose_the_majority,
     grow,
     upgrade,
 ]

@@ -129,7 +129,7 @@ class Machines:
         return output
 
     @contextlib.contextmanager
-    def guide(self, page, user="root", **reading):
+    def guide(self, page, **reading):
         """Yields a function that runs the next block of a guide, and returns its output. Runs the other blocks at the
         end. reading: the arguments of commands_of."""
         blocks = commands_of(page, **reading)
@@ -139,7 +139,7 @@ class Machines:
         def step():
             block = blocks.pop(0)
             hosts, wanted = places_of(block, self.nodes)
-            who = {None: YOU, "root": "root", "root or lethe": user}[wanted]
+            who = wanted or YOU
             with concurrent.futures.ThreadPoolExecutor(len(hosts) if block.count("apt-get") else 1) as pool:
                 return "".join(pool.map(lambda host: self.type_in(host, who, block), hosts))
 
@@ -147,6 +147,6 @@ class Machines:
         while blocks:
             step()
 
-    def follow(self, page, user="root", **reading):
-        with self.guide(page, user, **reading):
+    def follow(self, page, **reading):
+        with self.guide(page, **reading):
             pass

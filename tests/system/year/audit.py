@@ -129,7 +129,7 @@ class Auditor:
 
     def check_backups(self):
         """The folder gives exactly the present. Its oldest file has nothing that was deleted a week ago."""
-        self.life.cron.run_frequent()
+        self.life.cron.run()
         found = self.restored_marks(self.site.path("backups"))
         texts = {mark for mark in found if mark.startswith("text")}
         check(not self.texts() - texts, f"a restore has lost {sorted(self.texts() - texts)[:6]}")

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The large events in the life of the cluster. The operator follows the guides. Each takes one day or more."""
-import glob
 import json
 import os
+import shlex
 import shutil
 import ssl
 import time
@@ -10,7 +10,7 @@ import time
 from tests.lib import BUILD, NEXT, PATIENCE, check, equal, free_port, wait_until
 from tests.lib.guides import YOURS, blocks_of
 
-from .model import HOUR, LIMIT_S
+from .model import HOUR, LIMIT_S, marks_in
 
 MEMBERS = "db1.example.org:11110, db2.example.org:11110, db3.example.org:11110"  # as in install.md
 SERVERS = "https://db1.example.org:5001,https://db2.example.org:5001,https://db3.example.org:5001"
@@ -49,7 +49,7 @@ def install(life):
             step(0)
     for tenant in life.tenants:
         wait_for_token(site, tenant.token(), 200)
-    site.follow("back-up.md")
+    site.follow("back-up.md", without="### S3")
 
 
 def grow_from_one(life):
@@ -164,7 +164,7 @@ def restore(life):
             tenant.await_expiry(room)
 
     life.record("restore")
-    life.cron.run_frequent()
+    life.cron.run()
     life.site.follow("restore.md")
     life.save_keys()
 
@@ -270,33 +270,55 @@ def read_an_old_backup(life):
 
 
 def wrong_delete(life):
-    """A room is cleared by mistake, and that is noticed hours later. Earlier backups still have its messages."""
+    """A room is cleared by mistake, and that is noticed hours later. The operator makes the copy of the guide.
+    tests/system/recovery also puts the messages back."""
     site, tenant = life.site, life.random.choice(life.tenants)
     room = tenant.archive  # nothing expires there
     file = room.messages[tenant.do_file(room)].file
     unwanted = tenant.send(room, tenant.new_message(tenant.name))
+    leaver = tenant.any_user()
+    tenant.fill(room, 2, leaver)
     life.ordinary_day(tenants=[other for other in life.tenants if other is not tenant])
 
-    # Today's full backup is written. New messages and a delete follow, and the next hour's first backup has them.
-    tenant.fill(room, 2, tenant.name)
+    # Today's full backup is written. The next hour's first backup has a new message, but not the delete after it.
+    tenant.fill(room, 1, tenant.name)
     all_marks = {message.mark for message in room.messages.values()}
+    life.clocks.step(HOUR)
+    life.cron.run()
     tenant.app("delete", room.channel, unwanted)
     room.remove([unwanted])
-    life.clocks.step(HOUR)
-    life.cron.run_frequent()
-    earlier = glob.glob(site.path("backups", "*-since-*.diff"))
+    life.clocks.step(60)
 
-    # Before anyone notices the mistake, the files are swept, and further backups are made.
-    wanted = {message.mark for message in room.messages.values()}
-    tenant.app("clear", room.channel)
+    # Before anyone notices the mistake, a user is erased, and the files are swept.
+    began = time.strftime("%F %T UTC", time.gmtime(time.time()))
+    mistake = tenant.app("clear", room.channel)["delete_id"]
+    wanted = {message.mark for message in room.messages.values() if message.sender != leaver}
     room.remove(room.messages)
     tenant.fill(room, 1, tenant.name)  # "Where is everything?"
+    tenant.erase_user(leaver)
+    tenant.add_user()
     tenant.sweep()
     tenant.settle()
     for _ in range(2):
         life.clocks.step(HOUR)
-        life.cron.run_frequent()
+        life.cron.run()
 
-    found = life.auditor.restored_marks(life.auditor.full_backups()[-1], max(filter(os.path.exists, earlier)))
-    equal(all_marks & set(found), wanted, "what the backups from before the mistake have")
-    check(tenant.app("download", file), "the file of a message in these backups is gone")
+    copy = f"localhost:{free_port()}"
+    replaced = {
+        "2030-01-31 14:20 UTC": began,
+        '.operator != "cleanup"': f'.delete_id != "{mistake}"',
+        "--from-uid ann": f"--from-uid {shlex.quote(leaver)}",
+        "localhost:5002": copy,
+    }
+    with site.guide("wrong-delete.md", replaced) as step:
+        try:
+            for number in (0, 1, 2):
+                step(number)
+            os.mkdir(site.path("repair", "room"))
+            site.tool("lethectl", "export", room.channel, "--file", "repair/room/export", "--server", copy)
+            returned = all_marks & set(marks_in(site.path("repair", "room")))
+        finally:
+            step(-1)
+
+    equal(returned, wanted, "what the copy has")
+    check(tenant.app("download", file), "the file of a message that has returned is gone")

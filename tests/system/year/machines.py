@@ -35,6 +35,7 @@ OPTIONS = {
 
 def localized(commands):
     """Replaces the paths that only root can write."""
+    commands = commands.replace("/ops/restore ", "/ops/restore --data-dir /var/lib/lethe --aside /var/tmp/lethe-old ")
     commands = re.sub(r"(?<=[ :])/(etc|var)/", r"\1/", commands)
     return commands.replace("/usr/share/lethe/", os.path.join(ROOT, "scripts", ""))
 
@@ -195,22 +196,20 @@ class Site:
         return run([program, *words], LIMIT_S, may_fail, self.orders, **(self.environment | environment))
 
     @contextlib.contextmanager
-    def guide(self, page, replaced=None):
-        """Yields a function that runs the block of a guide with the given number, from 0 on.
-
-        replaced: {text of the guide: the reader's own}, such as the name of a token."""
-        blocks = commands_of(page, replaced)
+    def guide(self, page, replaced=None, without=None):
+        """Yields a function that runs the block of a guide with the given number, from 0 on, and returns its output.
+        See commands_of for the arguments."""
+        blocks = commands_of(page, replaced, without=without)
 
         def step(number):
-            for host in places_of(blocks[number], [node.name for node in self.nodes])[0]:
-                self.type_in(host, blocks[number], os.path.join(self.folder, host, "shell"))
+            hosts = places_of(blocks[number], [node.name for node in self.nodes])[0]
+            return "".join(self.type_in(one, blocks[number], os.path.join(self.folder, one, "shell")) for one in hosts)
 
         yield step
         for state in glob.glob(os.path.join(self.folder, "*", "shell")):
             os.unlink(state)
 
-    def follow(self, page, replaced=None, before=None):
-        """before: the heading at which the reader stops."""
-        with self.guide(page, replaced) as step:
-            for number in range(len(commands_of(page, before=before))):
+    def follow(self, page, replaced=None, before=None, without=None):
+        with self.guide(page, replaced, without) as step:
+            for number in range(len(commands_of(page, before=before, without=without))):
                 step(number)

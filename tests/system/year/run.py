@@ -17,7 +17,7 @@ import time
 
 from tests.lib import BUILD, NEXT, Failure, Runner, Skip, check, run, tests_in, wait_until
 from tests.lib.daemon import SLOW_ALARMS
-from tests.lib.guides import YOURS, cron_commands
+from tests.lib.guides import YOURS, cron_command
 from tests.lib.preload import Clocks, asan_options
 from tests.lib.programs import CLIENT_PYTHON
 from tests.system.clients.drivers import need
@@ -30,7 +30,7 @@ from .machines import Site, localized
 from .model import DAY, DAY_SECONDS_MIN, LIMIT_S, WHOLE_DAYS, Graves
 from .tenant import DELETES, STEPS, Tenant
 
-LIBRARY = os.path.join(BUILD, "tools", "year.so")
+LIBRARY = os.path.join(BUILD, "tools", "hosts.so")
 AUDIT_DAYS, FAULT_DAYS = 7, 8
 RENEWAL_DAYS = 300  # of the TLS certificates
 # A step of the clocks makes them unconfirmed for a moment, and the disk of the test can really be slow.
@@ -55,34 +55,25 @@ class Certificate:
 
 
 class Cron:
-    """Runs the crontab of the guide for backups. A day has one run of each line, or more while the operator works."""
+    """Runs the crontab of the guide for backups: once a day, or more often while the operator works."""
 
     name = "cron"
 
     def __init__(self, life):
-        self.life = life
-        lines = [(times, localized(command)) for times, command in cron_commands("back-up.md")]
-        self.daily = [command for times, command in lines if times[1] != "*"]
-        self.frequent = [command for times, command in lines if times[1] == "*"]
+        self.life, self.command = life, localized(cron_command("back-up.md"))
 
-    def run(self, commands, may_fail=False):
-        for command in commands:
-            run([*self.life.site.shell_on(YOURS), "-c", command], LIMIT_S, may_fail)
-
-    def run_frequent(self):
-        self.run(self.frequent)
-
-    def run_all(self, may_fail=False):
-        self.run(self.daily + self.frequent, may_fail)
+    def run(self, flags="", may_fail=False):
+        run([*self.life.site.shell_on(YOURS), "-c", f"{self.command} {flags}"], LIMIT_S, may_fail)
 
     def work(self, has_ended):
         """A run may fail while a fault lasts. The operator then repeats the full backup."""
         may_fail, before = bool(self.life.event), self.life.auditor.full_backups()[-1]
-        self.run_all(may_fail)
+        self.run(may_fail=may_fail)
         while not has_ended(2):
-            self.run(self.frequent, may_fail)
+            self.run(may_fail=may_fail)
         if self.life.auditor.full_backups()[-1] == before:
-            wait_until(lambda: self.run_all() or True, LIMIT_S, "a backup succeeds", 1, Failure)
+            check(may_fail, "the schedule has made no full backup today")
+            wait_until(lambda: self.run("--full") or True, LIMIT_S, "a backup succeeds", 1, Failure)
 
 
 class Life:

@@ -1,0 +1,374 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Follows the guides for backups, restores and wrong deletes word for word, on three nodes with TLS and tokens.
+
+  python3 -m tests.system.recovery.run [WORD ...]
+
+The machines are those of the year (tests/system/year/machines.py). Afterwards, a test compares all messages with what
+the users had seen.
+"""
+import base64
+import contextlib
+import datetime
+import itertools
+import json
+import os
+import pathlib
+import re
+import shutil
+import sys
+import tempfile
+import threading
+import time
+
+from tests.lib import BUILD, PATIENCE, Runner, Skip, check, equal, run, tests_in, wait_job, wait_until
+from tests.lib.guides import YOURS, commands_of, cron_command
+from tests.lib.preload import asan_options
+from tests.lib.s3 import s3_server
+from tests.system.year.machines import Site, localized
+
+LIBRARY = os.path.abspath(os.path.join(BUILD, "tools", "hosts.so"))  # resolves the names of the machines
+MISTAKE_TIME = "2030-01-31 14:20 UTC"  # as in wrong-delete.md
+RESTORE = "/ops/restore --from sources "
+
+
+def new_text():
+    """Random, so that compression does not hide it in a file."""
+    return base64.b64encode(os.urandom(18), b"ab").decode()
+
+
+class Chat:
+    """The cluster of install.md, and what its users have seen: {room: {seq: (sender, text)}}."""
+
+    def __init__(self, site):
+        self.site, self.rooms = site, {}
+        self.erased = []  # texts
+
+    def ask(self, method, path, body=None):
+        node = next(node for node in self.site.nodes if node.is_running())
+        reply = node.insist(method, path, body)
+        check(reply.status in (200, 201, 202), f"{method} {path}: {reply.status} {reply.body}")
+        return reply.json
+
+    def send(self, room, sender="bob"):
+        text = new_text()
+        body = {"payload": text, "from_uid": sender, "client_msg_no": os.urandom(8).hex()}
+        seq = self.ask("POST", f"/v1/channels/2/{room}/messages", body)["message_seq"]
+        self.rooms.setdefault(room, {})[seq] = (sender, text)
+        return seq
+
+    def edit(self, room, seq):
+        sender, old = self.rooms[room][seq]
+        self.rooms[room][seq] = (sender, new_text())
+        self.ask(
+            "PUT",
+            f"/v1/channels/2/{room}/messages/{seq}",
+            {"payload": self.rooms[room][seq][1], "erase": True, "expected_version": 1},
+        )
+        self.erased.append(old)
+
+    def delete(self, room, seq):
+        self.ask("DELETE", f"/v1/channels/2/{room}/messages/{seq}")
+        del self.rooms[room][seq]
+
+    def erase(self, user, **options):
+        job = self.ask("POST", "/v1/messages:delete", {"from_uid": user, "erase": True, **options})
+        wait_job(self.site.nodes[0], f"/v1/jobs/{job['id']}")
+        for messages in self.rooms.values():
+            self.erased += [messages.pop(seq)[1] for seq, (sender, _) in list(messages.items()) if sender == user]
+
+    def stored(self):
+        """{room: [(sender, text)]}, as the cluster has them."""
+        rooms = {}
+        for line in map(json.loads, self.site.tool("lethectl", "export", "--all")[1].splitlines()):
+            if "payload" in line:
+                rooms.setdefault(line["channel_id"], []).append((line["from_uid"], line["payload"]))
+        return rooms
+
+    def seen(self):
+        return {room: [messages[seq] for seq in sorted(messages)] for room, messages in self.rooms.items() if messages}
+
+    def run_cron(self):
+        run([*self.site.shell_on(YOURS), "-c", localized(cron_command("back-up.md"))], 240)
+
+    @contextlib.contextmanager
+    def traffic(self, *rooms):
+        """Users send, and delete an old message now and then."""
+        has_ended, faults = threading.Event(), []
+
+        def work():
+            try:
+                for number, room in enumerate(itertools.cycle(rooms)):
+                    self.send(room)
+                    if number % 7 == 0:
+                        self.delete(room, min(self.rooms[room]))
+                    if has_ended.wait(0.03):
+                        return
+            except Exception as fault:
+                faults.append(fault)
+
+        thread = threading.Thread(target=work)
+        thread.start()
+        try:
+            yield
+        finally:
+            has_ended.set()
+            thread.join()
+        if faults:
+            raise faults[0]
+
+    def lose(self, nodes):
+        for node in nodes:
+            node.crash()
+            node.empty_volume()
+
+
+def found_in(folder, texts):
+    """Those of the texts that a file below the folder has. Files of a running node may vanish."""
+    found = set()
+    for parent, _, names in os.walk(folder):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                content = pathlib.Path(parent, name).read_bytes()
+                found.update(text for text in texts if text.encode() in content)
+    return [text for text in texts if text in found]
+
+
+@contextlib.contextmanager
+def new_chat():
+    if not all(map(shutil.which, ("jq", "curl", "openssl", "rclone", "age"))):
+        raise Skip("jq, curl, openssl, rclone or age is missing")
+    with tempfile.TemporaryDirectory(prefix="lethe-recovery-") as folder:
+        with contextlib.closing(Site(folder, lambda: None)) as site:
+            site.nodes = site.machines[:3]
+            site.follow("install.md")
+            site.read_credentials()
+            site.as_you("lethectl delete 2/room-1 --all --yes")
+            try:
+                yield Chat(site)
+            finally:
+                if os.path.exists(site.path("repair", "copy.pid")):
+                    run(["kill", site.text_of("repair", "copy.pid").strip()], may_fail=True)
+
+
+def count_commands(blocks):
+    """The simple commands, each of which runs once."""
+    check(all(block.startswith("# on your machine\n") for block in blocks), "a block runs on the nodes")
+    lines = [line for block in blocks for line in block.splitlines() if not line.startswith("#")]
+    check(not any(re.search(r"\b(for|while|xargs)\b|\$\(", line) for line in lines), "a line hides commands")
+    return sum(len(re.split(r"&&|\|\||[;|]", line)) for line in lines)
+
+
+def check_result(chat):
+    """After a restore: the messages are right, an erasure can be proven, and the schedule works."""
+    equal(chat.stored(), chat.seen())
+    chat.site.as_you("lethectl send 2/proof secret --from-uid carl")
+    text = chat.site.as_you("lethectl erase carl --file carl.json --keys keys.txt --yes && rm carl.json*")
+    check("VALID: 1 message was erased" in text, text)
+    chat.run_cron()
+    for node in chat.site.nodes:
+        equal(os.listdir(os.path.join(node.directory, "var/tmp")), [], f"what is left on {node.name}")
+
+
+# ---- restore.md ------------------------------------------------------------------------------------
+
+
+def test_restore_from_s3():
+    """one bucket and one line of cron; all nodes are lost, and eight commands bring them back"""
+    with s3_server() as url, new_chat() as chat:
+        site = chat.site
+        # With the low cutoff, even a small backup is sent as a large one is. rclone 1.60 fails with AWS_CA_BUNDLE.
+        settings = f"{url} RCLONE_STREAMING_UPLOAD_CUTOFF=1k AWS_CA_BUNDLE="
+        for sender in ("ann", "bob", "bob"):
+            chat.send("team", sender)
+        with chat.traffic("sales", "support"):
+            site.follow("back-up.md", {"https://s3.example.org": settings}, without="### A folder")
+            chat.delete("team", 2)
+            chat.run_cron()
+        chat.run_cron()
+        equal(site.as_you("rclone -q lsf s3:").split(), ["lethe-backups/"], "the buckets")
+        old_files = site.as_you("rclone -q lsf s3:lethe-backups").split()
+        site.as_you("rclone -q copy s3:lethe-backups bucket")
+        equal(found_in(site.path("bucket"), [text for _, text in chat.seen()["team"]]), [], "readable messages")
+
+        chat.erase("ann")
+        chat.lose(site.nodes)
+        count = count_commands(commands_of("restore.md"))
+        check(count <= 8, f"the guide has {count} commands")
+        with site.guide("restore.md") as step:
+            step(0)
+            check("The restore is complete up to" in step(1), "the restore does not say that it is complete")
+            secrets = [site.text_of("identity.txt").split()[-1], "YOUR_SECRET", site.environment["LETHE_TOKEN"]]
+            for node in site.nodes:
+                equal(found_in(node.directory, secrets), [], f"the secrets on {node.name}")
+
+            equal(found_in(chat.site.folder, chat.erased), chat.erased, "what the restore has brought back")
+            chat.erase("ann")
+            step(2)
+            step(3)
+
+        equal(found_in(chat.site.folder, chat.erased), [], "the erased texts in files")
+        equal(set(site.as_you("rclone -q lsf s3:lethe-backups").split()) & set(old_files), set(), "the old backups")
+        check_result(chat)
+        return f"{count} commands"
+
+
+def test_restore_from_the_last_node():
+    """The last node has missed a delete, which the backups know. The other two have started empty."""
+    with new_chat() as chat:
+        site, last = chat.site, chat.site.nodes[1]
+        for _ in range(3):
+            chat.send("team")
+        site.follow("back-up.md", without="### S3")
+        chat.send("team")
+        last.shut_down()
+        chat.delete("team", 1)
+        chat.run_cron()
+
+        others = [node for node in site.nodes if node is not last]
+        chat.lose(others)
+        for node in site.nodes:
+            node.turn_on()
+            node.wait_ready(path="/livez")
+        site.follow("restore.md")
+        check_result(chat)
+
+
+def test_restore_keeps_deletes_of_the_nodes():
+    """No backup knows the last delete, but a node does. The restore is given up once, and repeated in parts."""
+    with new_chat() as chat:
+        site = chat.site
+        for room in ("team", "sales", "support") * 2:
+            chat.send(room)
+        site.follow("back-up.md", without="### S3")
+        chat.delete("team", 1)
+        chat.erase("nobody")  # ends when all nodes have the delete
+        chat.lose(site.nodes[:2])
+
+        with site.guide("restore.md") as step:
+            step(0)
+            step(1)
+        given_up_seq = chat.send("team")
+        del chat.rooms["team"][given_up_seq]
+        output = site.as_you(f"{commands_of('restore.md')[1].strip()} || echo refused")
+        check("add --again" in output and "refused" in output, output)
+
+        with site.guide("restore.md", {RESTORE: RESTORE + "--again --parts "}) as step:
+            site.type_in(YOURS, "cd ~/orders && . ./lethe.env\n", os.path.join(site.home, "shell"))
+            check("This is part 3/3" in step(1), "the restore is not in parts")
+            step(2)
+            step(3)
+        check(chat.send("team") > given_up_seq, "a seq of the first attempt is used again")
+        check_result(chat)
+
+
+def test_restore_over_an_empty_cluster():
+    """All nodes have started empty, and formed a new cluster. It neither displaces the backups, nor is restored."""
+    with new_chat() as chat:
+        site = chat.site
+        chat.send("team")
+        site.follow("back-up.md", without="### S3")
+        chat.lose(site.nodes)
+        for node in site.nodes:
+            node.turn_on()
+        site.as_you("lethectl health --wait")
+        check("restore it" in site.as_you(f"{cron_command('back-up.md')} || true"), "the schedule does not refuse")
+
+        with site.guide("restore.md") as step:
+            step(0)
+        output = site.as_you(f"{commands_of('restore.md')[1].strip()} || echo refused")
+        check("from another cluster" in output and "refused" in output, output)
+        site.as_you("rm -r sources")
+        site.follow("restore.md", {RESTORE: RESTORE + "--backups-only "})
+        check_result(chat)
+
+
+# ---- wrong-delete.md -------------------------------------------------------------------------------
+
+
+def make_mistake(chat, rooms):
+    """A program empties the rooms, between deletes, edits and erasures that must stay. Afterwards chat.rooms has what
+    the guide must bring back. Returns the replacements for the guide."""
+    site = chat.site
+    for room in (*rooms, "sales"):
+        for sender in ("bob", "ann", "bob", "bob", "dora", "bob"):
+            chat.send(room, sender)
+    chat.send("dm-ann", "ann")
+    site.follow("back-up.md", without="### S3")
+    lost = {room: [3] for room in rooms}  # edited after the backup
+    for room in rooms:
+        chat.send(room)
+    chat.run_cron()
+
+    for room in (*rooms, "sales"):
+        chat.delete(room, 1)
+        chat.edit(room, 3)
+    chat.erase("dora")
+    for room in rooms:
+        lost[room].append(chat.send(room))
+
+    second = int(time.time())
+    wait_until(lambda: int(time.time()) > second, PATIENCE, "the next second")
+    began = f"{datetime.datetime.now(datetime.timezone.utc):%F %T} UTC"
+    for room in rooms:
+        site.tool("lethectl", "delete", f"2/{room}", "--all", "--reason", "cleanup", "--yes")
+        for seq in lost[room]:
+            del chat.rooms[room][seq]
+        chat.send(room)  # "Where is everything?"
+    chat.erase("ann", forget_channels=True, block=True)
+    chat.run_cron()
+
+    port = site.machines[-1].port
+    return {MISTAKE_TIME: began, '.operator != "cleanup"': '.reason != "cleanup"', ":5002": f":{port}"}
+
+
+def test_wrong_delete_in_some_rooms():
+    """the other rooms are in use all the time"""
+    with new_chat() as chat:
+        with chat.traffic("support", "random"):
+            chat.site.follow("wrong-delete.md", make_mistake(chat, ["team"]), without="### B. Much of the cluster")
+            chat.site.as_you("lethectl delete 2/team --all --yes")
+        chat.rooms["team-restored"] = chat.rooms.pop("team")
+        equal(chat.stored(), chat.seen())
+
+        chat.site.as_you("/usr/share/lethe/ops/backup save --replace")
+        equal(found_in(chat.site.folder, chat.erased), [], "the erased texts in files")
+
+
+def test_wrong_delete_in_much_of_the_cluster():
+    """the applications run until step 3"""
+    with new_chat() as chat, contextlib.ExitStack() as applications:
+        site = chat.site
+        applications.enter_context(chat.traffic("support", "random"))
+        replaced = make_mistake(chat, ["team", "it's-$odd"])
+        replaced["--from-uid ann "] = "--from-uid ann --forget-channels "
+        number = '{"id":9007199254740993}'  # jq 1.6 would round it
+        site.tool("lethectl", "send", "2/numbers", number, "--encoding", "json")
+
+        with site.guide("wrong-delete.md", replaced, without="### A. Some rooms") as step:
+            step(0)
+            applications.close()
+            for block in (1, 2, 3, 4):
+                step(block)
+        with site.guide("restore.md", {RESTORE: RESTORE + "--backups-only "}) as step:
+            site.type_in(YOURS, "cd ~/orders && . ./lethe.env\n", os.path.join(site.home, "shell"))
+            for block in (1, 2, 3):
+                step(block)
+
+        check(number in site.tool("lethectl", "export", "2/numbers")[1], "a payload has changed")
+        site.tool("lethectl", "delete", "2/numbers", "--all", "--yes")
+        page = chat.ask("GET", "/v1/channels/2/team/messages?start_seq=1")["messages"]
+        equal([message["message_seq"] for message in page[:3]], [4, 6, 7], "the seqs of the recovered messages")
+        reply = site.nodes[0].insist("POST", "/v1/channels/2/team/messages", {"payload": "x", "from_uid": "ann"})
+        equal(reply.status, 403, "a send of the blocked user")
+
+        chat.rooms["sales"][7] = chat.rooms["sales"].pop(3)  # it was edited
+        equal(found_in(chat.site.folder, chat.erased), [], "the erased texts in files")
+        check("dm-ann" not in site.tool("lethectl", "channel", "list")[1], "the forgotten room is back")
+        check_result(chat)
+
+
+if __name__ == "__main__":
+    if os.environ.get("LD_PRELOAD") != LIBRARY:
+        environment = {"LD_PRELOAD": LIBRARY, "ASAN_OPTIONS": asan_options()}
+        os.execve(sys.executable, sys.orig_argv, os.environ | environment)
+    sys.exit(Runner(sys.argv[1:]).run_all(tests_in(globals()), contextlib.nullcontext).finish())
