@@ -251,6 +251,8 @@ def test_restore_keeps_deletes_of_the_nodes():
         del chat.rooms["team"][given_up_seq]
         output = site.as_you(f"{commands_of('restore.md')[1].strip()} || echo refused")
         check("add --again" in output and "refused" in output, output)
+        output = site.as_you(f"{commands_of('restore.md')[3].splitlines()[1]} || echo refused")
+        check("no full backup yet" in output and "refused" in output, output)
 
         with site.guide("restore.md", {RESTORE: RESTORE + "--again --parts "}) as step:
             site.type_in(YOURS, "cd ~/orders && . ./lethe.env\n", os.path.join(site.home, "shell"))
