@@ -7,8 +7,8 @@
  *
  * The leader also makes changes without a request. It records the incarnation of a new node, after which no other
  * data directory is accepted under that id. It records each node's feature level, zone and HTTP address. It marks a
- * leaving node as removed once all slots are settled. And it places the slots again if they lack replicas, or do not
- * span the zones. */
+ * leaving node as removed once all slots are settled. And it places the slots again if they lack replicas, do not span
+ * the zones, or are spread unevenly. */
 #include <stdio.h>
 #include <string.h>
 
@@ -1066,6 +1066,31 @@ static bool watch_zones(struct node *node)
     return are_all_up && announce_count_settled(node) == node->groups_count;
 }
 
+/* Whether a new plan would move slots. That happens after a change that was not planned with all nodes and their zones:
+ * a node has got another zone, or was unreliable when the number of replicas changed. A placement to which an operator
+ * has returned by a cancel is left alone. */
+static bool has_better_placement(struct node *node)
+{
+    struct membership *membership = node->membership;
+    const struct members *table = &membership->table;
+    if (membership->planned_revision == table->revision || members_may_move(table))
+        return false;
+    if (list_unreliable_nodes(node).count > 0 || !has_active_member(table))
+        return false;
+
+    struct members plan = {0};
+    members_copy(table, &plan);
+    place_slots(node, &plan);
+    bool ret = false;
+    for (slot_id slot = 0; slot < table->replica_sets_count; slot++)
+        ret |= !placement_is_equal(&table->replica_sets[slot], &plan.replica_sets[slot]);
+    members_done(&plan);
+
+    if (!ret)
+        membership->planned_revision = table->revision;
+    return ret;
+}
+
 void change_each_second(struct node *node)
 {
     bool should_span_zones = watch_zones(node);
@@ -1081,7 +1106,7 @@ void change_each_second(struct node *node)
     /* A restored cluster is always planned once, because even with one replica its slots must spread. */
     bool begins_restored = is_initial && should_propose && node->is_restored;
     bool is_moving = node->membership->table.operation.state == MEMBERS_OPERATION_RUNNING;
-    if (!is_moving && (begins_restored || lacks_replicas(&next) || should_span_zones)) {
+    if (!is_moving && (begins_restored || lacks_replicas(&next) || should_span_zones || has_better_placement(node))) {
         place_slots(node, &next);
         operation_start(&node->membership->table, &next, &(struct node_member_change){.what = NODE_MEMBER_PLAN},
                         node_time_ms(node));

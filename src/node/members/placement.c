@@ -5,8 +5,8 @@
  *   1. A slot keeps the nodes that may still hold it.
  *   2. While one zone has at least two replicas of a slot more than another, one of them moves there.
  *   3. Missing replicas go to the nodes with the fewest slots, to the zones with the fewest replicas first.
- *   4. While a node has at least two slots more than another one, a slot moves between them. If
- *      zones forbid that move, a chain of moves is used: each node in between gets one slot and gives one away.
+ *   4. While a node can give a slot to a node with at least two slots fewer, it does so. If zones forbid the direct
+ *      move, a chain of moves is used: each node in between gets one slot and gives one away.
  *
  * The result depends only on the member table, and on the nodes that the caller names as down. Avoiding a node that is
  * down comes before all other criteria, and such a node takes no part in step 4. */
@@ -23,6 +23,8 @@ struct holder {
     uint32_t load;    /* slots that it holds */
     bool is_draining; /* gets a slot only if there are too few active nodes */
     bool is_down;
+    bool is_done;                       /* step 4: no chain of moves leads from it to a node with two slots fewer */
+    uint16_t movable[MEMBERS_LIVE_MAX]; /* step 4: how many of its slots could move to each holder */
 };
 
 struct planner {
@@ -209,114 +211,104 @@ static void spread_zones(struct planner *planner, struct members_replica_set *re
     }
 }
 
-/* Returns the replica set of a slot that can move between the two nodes without worsening its spread over zones, or
- * NULL. */
-static struct members_replica_set *find_movable_slot(struct planner *planner, const struct holder *from,
-                                                     const struct holder *to)
+/* Whether the slot can move between the two nodes without worsening its spread over zones. Nodes with a handicap take
+ * no part. */
+static bool may_move(struct planner *planner, const struct members_replica_set *replica_set, const struct holder *from,
+                     const struct holder *to)
 {
-    for (uint32_t i = 0; i < planner->table->replica_sets_count; i++) {
-        struct members_replica_set *replica_set = &planner->table->replica_sets[i];
-        if (!members_has(replica_set, from->id) || members_has(replica_set, to->id))
-            continue;
+    if (!members_has(replica_set, from->id) || members_has(replica_set, to->id))
+        return false;
+    if (handicap_of(from) > 0 || handicap_of(to) > 0)
+        return false;
 
-        /* Count the slot's other replicas in both zones. The replica that would move, on from->id, is left out. */
-        uint32_t in_new_zone = count_in_zone(planner, replica_set, to->zone, from->id);
-        uint32_t in_old_zone = count_in_zone(planner, replica_set, from->zone, from->id);
-        if (in_new_zone <= in_old_zone)
-            return replica_set;
-    }
-    return NULL;
+    /* Count the slot's other replicas in both zones. The replica that would move, on from->id, is left out. */
+    return count_in_zone(planner, replica_set, to->zone, from->id) <=
+           count_in_zone(planner, replica_set, from->zone, from->id);
 }
 
-/* Moves one slot from one node to the other. Returns false if no slot can move. */
-static bool move_one(struct planner *planner, const struct holder *from, const struct holder *to)
+/* Adds `change`, which is 1 or -1, to holder->movable for each move that this slot allows. These counts spare the
+ * search for a chain from reading all slots. */
+static void count_movable(struct planner *planner, const struct members_replica_set *replica_set, int change)
 {
-    struct members_replica_set *replica_set = find_movable_slot(planner, from, to);
-    if (replica_set == NULL)
-        return false;
-    remove_from_replica_set(planner, replica_set, from->id);
-    add_to_replica_set(planner, replica_set, to->id);
-    return true;
+    for (uint8_t i = 0; i < replica_set->count; i++) {
+        struct holder *from = find_holder(planner, replica_set->ids[i]);
+        for (uint32_t k = 0; k < planner->holders_count; k++)
+            if (may_move(planner, replica_set, from, &planner->holders[k]))
+                from->movable[k] = (uint16_t)(from->movable[k] + change);
+    }
 }
 
 /* Searches breadth first for the shortest chain of moves from holder `first` to a holder with at least two slots
  * fewer. Returns that holder, or `first` if there is none. Holders are given as indexes in planner->holders.
  *
  * For example, if holder 0 can give a slot to 3, and 3 one to 5, the result is 5, with parent[5] = 3, parent[3] = 0. */
-static uint32_t find_chain(struct planner *planner, uint32_t first, uint32_t parent[MEMBERS_LIVE_MAX])
+static uint32_t find_chain(const struct planner *planner, uint32_t first, uint32_t parent[MEMBERS_LIVE_MAX])
 {
-    uint32_t queue[MEMBERS_LIVE_MAX], queued_count = 0;
+    const struct holder *holders = planner->holders;
+    uint32_t queue[MEMBERS_LIVE_MAX] = {first}, queued_count = 1, emptiest = first;
     bool is_seen[MEMBERS_LIVE_MAX] = {false};
-    queue[queued_count++] = first;
     is_seen[first] = true;
 
     for (uint32_t at = 0; at < queued_count; at++) {
-        const struct holder *from = &planner->holders[queue[at]];
         for (uint32_t k = 0; k < planner->holders_count; k++) {
-            const struct holder *to = &planner->holders[k];
-            if (is_seen[k] || handicap_of(to) > 0)
+            if (is_seen[k] || holders[queue[at]].movable[k] == 0)
                 continue;
-            if (find_movable_slot(planner, from, to) == NULL)
-                continue;
-
             is_seen[k] = true;
             parent[k] = queue[at];
             queue[queued_count++] = k;
-            if (to->load + 2 <= planner->holders[first].load)
-                return k;
+            if (holders[k].load < holders[emptiest].load)
+                emptiest = k;
         }
+
+        /* A difference of one counts as even: a move would only turn the loads 5 and 4 into 4 and 5. */
+        if (holders[emptiest].load + 2 <= holders[first].load)
+            return emptiest;
     }
     return first;
 }
 
-/* Step 4, if zones forbid a direct move: takes one slot off planner->holders[first] through a chain of holders. For
- * example, A gives a slot to B, and B gives another slot to C, so only the loads of A and C change. Returns false if
- * there is no chain, or if a move fails. The moves before that one are kept. */
+/* Takes one slot off planner->holders[first], directly or through a chain of holders. For example, A gives a slot to B,
+ * and B gives another slot to C, so only the loads of A and C change. Returns false if there is no chain. */
 static bool move_by_chain(struct planner *planner, uint32_t first)
 {
+    struct holder *holders = planner->holders;
     uint32_t parent[MEMBERS_LIVE_MAX] = {0};
     uint32_t last = find_chain(planner, first, parent);
-    if (last == first)
-        return false;
 
-    /* Start at the end of the chain, so that a node does not pass on the slot that it has just received. */
-    for (uint32_t k = last; k != first; k = parent[k])
-        if (!move_one(planner, &planner->holders[parent[k]], &planner->holders[k]))
-            return false;
-    return true;
+    /* Choose all slots before any of them moves. One move cannot forbid another one of the same slot, because there
+     * would then have been a shorter chain. */
+    struct members_replica_set *received[MEMBERS_LIVE_MAX];
+    for (uint32_t k = last; k != first; k = parent[k]) {
+        received[k] = planner->table->replica_sets;
+        while (!may_move(planner, received[k], &holders[parent[k]], &holders[k]))
+            received[k]++;
+    }
+
+    for (uint32_t k = last; k != first; k = parent[k]) {
+        count_movable(planner, received[k], -1);
+        remove_from_replica_set(planner, received[k], holders[parent[k]].id);
+        add_to_replica_set(planner, received[k], holders[k].id);
+        count_movable(planner, received[k], 1);
+    }
+    return last != first;
 }
 
-/* Step 4: moves one slot away from a node with the most slots, to a node with at least two fewer. Nodes with a
- * handicap take no part. Returns false if the load is even, or if zones forbid every move. */
-static bool move_from_fullest(struct planner *planner)
+/* Step 4: the fullest node gives slots away until it is done, and so does every other node. A node can be done although
+ * others are much emptier, for example if it is alone in its zone. */
+static void even_out(struct planner *planner)
 {
-    const struct holder *from = NULL, *to = NULL;
-    for (const struct holder *holder = planner->holders; holder < planner->holders + planner->holders_count; holder++) {
-        if (handicap_of(holder) > 0)
-            continue;
-        if (from == NULL || holder->load > from->load)
-            from = holder;
-        if (to == NULL || holder->load < to->load)
-            to = holder;
+    for (uint32_t i = 0; i < planner->table->replica_sets_count; i++)
+        count_movable(planner, &planner->table->replica_sets[i], 1);
+
+    for (uint32_t done_count = 0; done_count < planner->holders_count;) {
+        struct holder *fullest = NULL;
+        for (struct holder *holder = planner->holders; holder < planner->holders + planner->holders_count; holder++)
+            if (!holder->is_done && (fullest == NULL || holder->load > fullest->load))
+                fullest = holder;
+
+        fullest->is_done = !move_by_chain(planner, (uint32_t)(fullest - planner->holders));
+        done_count += fullest->is_done;
     }
-
-    /* A difference of one counts as even: a move would only turn the loads 5 and 4 into 4 and 5. */
-    if (from == NULL || from->load < to->load + 2)
-        return false;
-
-    uint32_t highest_load = from->load;
-    if (move_one(planner, from, to))
-        return true;
-
-    /* Zones forbid the direct move. Try a chain from each node with the most slots. */
-    for (uint32_t i = 0; i < planner->holders_count; i++) {
-        const struct holder *holder = &planner->holders[i];
-        if (holder->load != highest_load || handicap_of(holder) > 0)
-            continue;
-        if (move_by_chain(planner, i))
-            return true;
-    }
-    return false;
 }
 
 bool placement_is_equal(const struct members_replica_set *a, const struct members_replica_set *b)
@@ -424,10 +416,7 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
             add_to_replica_set(&planner, replica_set, find_best_to_add(&planner, replica_set, /* replaced */ 0)->id);
     }
 
-    /* Step 4. Move slots until the load is even. The limit of the loop only guarantees that it ends. */
-    for (uint32_t i = 0; i < slot_count * planner.replicas_wanted; i++)
-        if (!move_from_fullest(&planner))
-            break;
+    even_out(&planner);
 
     for (uint32_t i = 0; i < slot_count; i++)
         assert_placed(&planner, &table->replica_sets[i]);

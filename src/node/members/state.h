@@ -106,6 +106,7 @@ struct membership {
     bool has_read_table;
     struct reads_gate table_gate;
     struct raft_pos proposed; /* log position of the last table that this node proposed */
+    uint64_t planned_revision; /* the last revision of the table in which a new plan would have moved no slot */
 
     bool is_removed;                                    /* this node was removed from the cluster */
     bool has_old_directory;                             /* this node's data directory is an old copy */
