@@ -409,7 +409,7 @@ struct node_peer {
     uint64_t incarnation;     /* random number that identifies its data directory; 0: unknown */
     uint32_t feature_level;   /* 0: unknown */
     uint64_t last_contact_ms; /* time since its last packet; NODE_UNKNOWN: none since this node started */
-    uint32_t slots, leaders;  /* number of slots that it should hold, and number that it leads */
+    uint32_t slots, leaders;  /* number of slots in which it is a voter, and number that it leads */
 };
 
 enum { NODE_IDENTITY_SIZE = 17, NODE_REMOVED_MAX = 1024 };

@@ -17,6 +17,7 @@
 #include "node/state/clock.h"
 #include "node/state/node_state.h"
 #include "store/store.h"
+#include "wire/config.h"
 
 /* A leadership transfer that takes longer counts as failed. It needs two syncs, which are slow on a busy machine. */
 enum { HANDOVER_MAX_MS = 5000 };
@@ -153,23 +154,15 @@ static void list_replicas(const struct group *group, const struct raft_status *s
     }
 }
 
-/* Copies the voters and learners to the view. A node without a replica has no current Raft configuration, so it
- * takes the voters from the member table. */
+/* Copies the voters and learners to the view. A node without a replica knows no learners. */
 static void copy_voters_and_learners(const struct group *group, const struct raft_status *status,
                                      struct node_slot *view)
 {
-    const struct raft_config *config = &status->config;
-    if (view->holds) {
-        view->voters_count = config->voters_count;
-        view->learners_count = config->learners_count;
-        memcpy(view->voters, config->voters, sizeof(view->voters));
-        memcpy(view->learners, config->learners, sizeof(view->learners));
-    } else {
-        struct members_replica_set voters = members_assumed_voters(group);
-        view->voters_count = voters.count;
-        view->learners_count = 0;
-        memcpy(view->voters, voters.ids, voters.count * sizeof(*view->voters));
-    }
+    struct members_replica_set voters = members_voters(group);
+    view->voters_count = voters.count;
+    memcpy(view->voters, voters.ids, sizeof(view->voters));
+    view->learners_count = view->holds ? status->config.learners_count : 0;
+    memcpy(view->learners, status->config.learners, sizeof(view->learners));
 }
 
 /* Returns whether the replica is still applying the log that it had at startup, or expiring messages after a
@@ -460,13 +453,8 @@ static bool slot_is_degraded(const struct node_slot *view, const struct node *no
     if (view->voters_count < MAX(view->wanted_count, peers_count_wanted_copies(node)))
         return true;
 
-    /* A voter is missing if it is down, or if it is this node and has not received its replica yet. */
-    for (uint32_t i = 0; i < view->voters_count; i++) {
-        const struct peer *peer = node_find_peer(node, view->voters[i]);
-        bool awaits_replica = !view->holds && view->voters[i] == node->options.id;
-        if (peer == NULL || awaits_replica || !peer_is_up(node, peer, now_ms))
-            return true;
-    }
+    if (count_voters_up(node, view, now_ms) < view->voters_count)
+        return true;
 
     if (view->role != RAFT_LEADER)
         return false;
@@ -605,7 +593,7 @@ const struct certificate_key *node_key(const struct node *node)
     return node->world.key;
 }
 
-/* Fills ret->peers, except for the number of slots that each one leads. Call it under view_lock. */
+/* Fills ret->peers, except for the numbers of slots. Call it under view_lock. */
 static void list_peers(struct node *node, uint64_t now_ms, struct node_cluster *ret)
 {
     for (uint32_t i = 0; i < node->peers_count; i++) {
@@ -632,11 +620,10 @@ static void list_peers(struct node *node, uint64_t now_ms, struct node_cluster *
             (out->self && ret->draining) || peer->state == MEMBERS_DRAINING || peer->state == MEMBERS_LEAVING;
         uint64_t silent_ms = peer->contact_ms == 0 ? NODE_UNKNOWN : now_ms - peer->contact_ms;
         out->last_contact_ms = out->self ? 0 : silent_ms;
-        out->slots = peer->slots;
     }
 }
 
-/* Counts in *ret the slots in each condition, and the slots that each of ret->peers leads. Call it under view_lock. */
+/* Counts in *ret the slots in each condition, and those that each of ret->peers holds and leads. Call it under view_lock. */
 static void count_slots(const struct node *node, uint64_t now_ms, struct node_cluster *ret)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -657,8 +644,10 @@ static void count_slots(const struct node *node, uint64_t now_ms, struct node_cl
             ret->first_uncopyable = i;
         ret->slots_uncopyable += view->uncopyable;
 
-        for (uint32_t p = 0; p < ret->peers_count; p++)
+        for (uint32_t p = 0; p < ret->peers_count; p++) {
+            ret->peers[p].slots += wire_ids_have(view->voters, (uint8_t)view->voters_count, ret->peers[p].id);
             ret->peers[p].leaders += leader == ret->peers[p].id;
+        }
     }
 }
 

@@ -102,7 +102,8 @@ static void append_fault_tolerance(const json_t *placement, struct buf *out)
     uint64_t fewest_up = jtree_get_u64(placement, "up_replica_count", 0);
     buf_printf(out, "with %s of each slot, ", client_plural(replicas, "replica").text);
     if (fewest_up < majority) {
-        buf_printf(out, "of which some slots have only %" PRIu64 " up, these slots have no majority\n", fewest_up);
+        buf_printf(out, "of which some slots have only %" PRIu64 " up, these slots %s\n", fewest_up,
+                   jtree_get_bool(placement, "done", true) ? "have no majority" : "survive the loss of no node");
         return;
     }
 
@@ -140,8 +141,11 @@ static void append_placement(const json_t *placement, struct buf *out)
     client_table_print(table, out);
     client_table_free(table);
 
-    if (move_count > 0)
-        buf_printf(out, "%s to move\n", client_plural(move_count, "slot").text);
+    /* Only a plan lists its moves. Those of a running change are only counted. */
+    uint64_t slots = jtree_get_u64(placement, "slot_count", 0);
+    uint64_t unsettled_count = slots - jtree_get_u64(placement, "settled_slot_count", slots);
+    if (move_count > 0 || unsettled_count > 0)
+        buf_printf(out, "%s to move\n", client_plural(move_count > 0 ? move_count : unsettled_count, "slot").text);
     else
         buf_append_string(out, "no slots to move\n");
     append_moves(json_object_get(placement, "moves"), out);

@@ -424,6 +424,7 @@ function judgeReplicas(slot, found) {
   const noneIsDown = slot.replicas.every((replica) => replica.state !== "down");
   if (slotState(slot) === "warn" && noneIsDown) found.missing.push(slot.slot);
   for (const replica of slot.replicas) {
+    found.total += replica.role === "learner"; // the slot_count of a node has only its voters
     if (replica.state === "replicate" && replica.lag_count <= LAG_WORTH_SHOWING) found.current++;
     else if (replica.state === "down") found.down.set(replica.node, 1 + (found.down.get(replica.node) || 0));
     else found.behind.push({ slot, replica });

@@ -74,8 +74,8 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
 }
 
 /* Refuses a read that this node cannot serve, with a text that tells the client why: the replica here is not readable,
- * the node has not joined the cluster, or it has no replica. In the first and last case, `forward_failure` is appended.
- * It says why no other node has answered instead, or is "" if none was asked. */
+ * the node has not joined the cluster, or it has no replica. `forward_failure` says why no other node has answered
+ * instead, or is "" if none was asked. */
 static void refuse_unready(struct group *group, struct node_call *call, enum err err, const char *forward_failure)
 {
     char text[256];
@@ -84,12 +84,16 @@ static void refuse_unready(struct group *group, struct node_call *call, enum err
     } else if (group->node->published_identity[0] == 0) {
         (void)snprintf(text, sizeof(text), "node %u is not part of the cluster yet: ask another node",
                        (unsigned)group->node->options.id);
+    } else if (group_node_to_ask(group) != 0) {
+        (void)snprintf(text, sizeof(text), "node %u holds no replica of slot %u: ask node %u%s",
+                       (unsigned)group->node->options.id, group->slot, (unsigned)group_node_to_ask(group),
+                       forward_failure);
     } else {
-        char other[32] = "another node";
-        if (group_node_to_ask(group) != 0)
-            (void)snprintf(other, sizeof(other), "node %u", (unsigned)group_node_to_ask(group));
-        (void)snprintf(text, sizeof(text), "node %u holds no replica of slot %u: ask %s%s",
-                       (unsigned)group->node->options.id, group->slot, other, forward_failure);
+        char down[128];
+        peers_list_down(group->node, group->node->now_ms, down, sizeof(down));
+        (void)snprintf(text, sizeof(text),
+                       "node %u holds no replica of slot %u, and reaches no node that does; nodes that are down: %s",
+                       (unsigned)group->node->options.id, group->slot, down);
     }
 
     refuse(group, call, err, text);

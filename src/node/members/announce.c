@@ -1,18 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Distributes the member table and the list of leaders. Once a second, the leader of slot 0 sends each node an
- * announcement with the leader of every slot, and with the member table if the node's copy is older. The node answers
- * with a report: which slots it leads, and which of them are settled. In this way nodes without a replica of slot 0
- * learn the members, nodes without a replica of a slot learn where to forward calls, and the leader of slot 0 learns
- * when a change is complete.
+/* Distributes the member table, and the leader and the voters of each slot. Once a second, the leader of slot 0 sends
+ * each node an announcement with these, and with the member table if the node's copy is older. The node answers with a
+ * report: which slots it leads, their voters, and which of them are settled. In this way nodes without a replica of
+ * slot 0 learn the members, nodes without a replica of a slot learn where it is, and the leader of slot 0 learns when a
+ * change is complete.
  *
  * Every node that has accepted a connection with a blank node also sends an announcement to that node. That
  * announcement includes the cluster identity, with which the blank node joins the cluster (bootstrap.c). Nodes that do
  * not lead slot 0 also use announcements to relay the table to peers that may have missed it.
  *
  * An announcement is the body of a CALL_ADMIN: le64 revision, varint number of slots (0 if the sender does not lead
- * slot 0), a varint leader per slot, block table (empty if unchanged), block cluster identity (wire/identity.h; empty
- * unless the receiver is blank). A report is: le64 revision, block with one byte of REPORT_ bits per slot. A block has
- * a length prefix. */
+ * slot 0), a varint leader and the voters per slot, block table (empty if unchanged), block cluster identity
+ * (wire/identity.h; empty unless the receiver is blank). A report is: le64 revision, block with one byte of REPORT_
+ * bits per slot, the voters of each slot with REPORT_LEADS. A block has a length prefix. Voters are a u8 count (0:
+ * unknown), and a varint each. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -97,6 +98,31 @@ static void set_reported_leader(struct group *group, node_id id)
         route_leader_changed(group);
 }
 
+static void put_voters(struct buf *buf, struct members_replica_set voters)
+{
+    buf_put_u8(buf, voters.count);
+    for (uint8_t i = 0; i < voters.count; i++)
+        buf_put_varint(buf, voters.ids[i]);
+}
+
+/* Returns no voters if the bytes are invalid. */
+static struct members_replica_set read_voters(struct reader *reader)
+{
+    struct members_replica_set ret = {.count = reader_u8(reader)};
+    reader->failed |= ret.count > RAFT_MEMBERS_MAX;
+    for (uint8_t i = 0; i < ret.count && !reader->failed; i++)
+        ret.ids[i] = reader_varint(reader);
+    return reader->failed ? (struct members_replica_set){0} : ret;
+}
+
+static void set_reported_voters(struct group *group, struct members_replica_set voters)
+{
+    if (voters.count > 0 && !placement_is_equal(&voters, &group->reported_voters)) {
+        group->reported_voters = voters;
+        group_mark_stats_stale(group);
+    }
+}
+
 /* Stores the table's revision in settled_revision of each slot whose leader reports it as settled.
  *
  * A node sets REPORT_SETTLED only for the slots that it leads, so look at this node and at the reports of all others. A
@@ -156,6 +182,10 @@ static void store_report(struct node *node, struct report *report, struct bytes 
     struct reader reader = reader_of(answer);
     uint64_t revision = reader_le64(&reader);
     struct bytes slots = reader_block(&reader);
+    for (slot_id slot = 0; slots.len == node->groups_count && slot < slots.len; slot++)
+        if ((slots.data[slot] & REPORT_LEADS) != 0)
+            set_reported_voters(&node->groups[slot], read_voters(&reader));
+
     if (reader_is_done(&reader) && slots.len == node->groups_count) {
         report->revision = revision;
         report->heard_ms = node->now_ms;
@@ -196,8 +226,10 @@ static struct blob *encode_announcement(const struct node *node, bool has_table,
     /* Only the leader of slot 0 collects the reports of all nodes, so any other node sends an empty list. */
     uint32_t leaders_count = node->groups[0].role == RAFT_LEADER ? node->groups_count : 0;
     buf_put_varint(&buf, leaders_count);
-    for (slot_id slot = 0; slot < leaders_count; slot++)
+    for (slot_id slot = 0; slot < leaders_count; slot++) {
         buf_put_varint(&buf, announce_find_leader(node, slot));
+        put_voters(&buf, members_voters(&node->groups[slot]));
+    }
 
     if (has_table)
         members_encode(&table, members);
@@ -335,8 +367,11 @@ void announce_each_second(struct node *node)
      * slots are settled and who leads them. */
     mark_settled_slots(node);
     node->membership->announced_ms = node->now_ms;
-    for (slot_id slot = 0; slot < node->groups_count; slot++)
+    for (slot_id slot = 0; slot < node->groups_count; slot++) {
+        if (node->groups[slot].role == RAFT_LEADER)
+            set_reported_voters(&node->groups[slot], members_voters(&node->groups[slot]));
         set_reported_leader(&node->groups[slot], announce_find_leader(node, slot));
+    }
 
     for (uint32_t i = 0; i < node->peers_count; i++) {
         node_id id = node->peers[i].member.id;
@@ -354,7 +389,7 @@ void announce_free(struct membership *membership)
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
-/* Reads the list of leaders in an announcement. Records them only if the sender is a member of the cluster. Returns
+/* Reads the leaders and voters in an announcement. Records them only if the sender is a member of the cluster. Returns
  * false if the bytes are invalid. */
 static bool read_and_record_leaders(struct node *node, struct reader *reader, bool is_from_member)
 {
@@ -367,10 +402,13 @@ static bool read_and_record_leaders(struct node *node, struct reader *reader, bo
         return false;
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         uint64_t id = reader_varint(reader);
+        struct members_replica_set voters = read_voters(reader);
         if (reader->failed || id > WIRE_NODE_ID_MAX)
             return false;
-        if (is_from_member)
+        if (is_from_member) {
+            set_reported_voters(&node->groups[slot], voters);
             set_reported_leader(&node->groups[slot], id);
+        }
     }
     if (is_from_member)
         node->membership->announced_ms = node->now_ms;
@@ -406,6 +444,10 @@ static struct blob *encode_report(struct node *node)
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, node->membership->table.revision);
     buf_put_block(&buf, bytes_of(slots, node->groups_count));
+    for (slot_id slot = 0; slot < node->groups_count; slot++)
+        if ((slots[slot] & REPORT_LEADS) != 0)
+            put_voters(&buf, members_voters(&node->groups[slot]));
+
     struct blob *ret = blob_copy(buf_bytes(&buf));
     buf_done(&buf);
     return ret;

@@ -427,7 +427,7 @@ static uint32_t count_up(const struct node *node, const struct members_replica_s
     return ret;
 }
 
-static bool has_majority_up(const struct node *node, const struct members_replica_set *replica_set)
+bool change_has_majority_up(const struct node *node, const struct members_replica_set *replica_set)
 {
     return count_up(node, replica_set) > replica_set->count / 2u;
 }
@@ -446,7 +446,7 @@ static bool has_majority_in_old_replica_set(const struct node *node, slot_id slo
 
     for (uint32_t i = 0; i < operation->moves_count; i++)
         if (operation->moves[i].slot == slot)
-            return has_majority_up(node, &operation->moves[i].from);
+            return change_has_majority_up(node, &operation->moves[i].from);
     return false;
 }
 
@@ -469,13 +469,13 @@ static enum err check_quorums(const struct node *node, const struct members *fro
          * still moving the slot there from its old replica set. */
         if (slot < from->replica_sets_count) {
             bool can_commit =
-                has_majority_up(node, &from->replica_sets[slot]) || has_majority_in_old_replica_set(node, slot);
+                change_has_majority_up(node, &from->replica_sets[slot]) || has_majority_in_old_replica_set(node, slot);
             if (!can_commit)
                 return refuse_minority(node, slot, &from->replica_sets[slot], "during", why);
         }
 
         /* Its new voters must keep it running. */
-        if (!has_majority_up(node, &to->replica_sets[slot]))
+        if (!change_has_majority_up(node, &to->replica_sets[slot]))
             return refuse_minority(node, slot, &to->replica_sets[slot], "after", why);
     }
     return OK;
@@ -886,6 +886,17 @@ void member_change_applied(struct node *node, struct node_call *call, const stru
         waiter_finish(node, call, ERR_CONFLICT, "another change was made first: look at the nodes and retry");
 }
 
+/* Returns how many voters are up in the slot that has the fewest. */
+static uint32_t count_fewest_voters_up(const struct node *node)
+{
+    uint32_t ret = RAFT_MEMBERS_MAX;
+    for (slot_id slot = 0; slot < node->groups_count; slot++) {
+        struct members_replica_set voters = members_voters(&node->groups[slot]);
+        ret = MIN(ret, count_up(node, &voters));
+    }
+    return ret;
+}
+
 void member_placement(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -900,6 +911,7 @@ void member_placement(struct group *group, struct node_call *call)
     const struct placement_progress progress = {.slots = node->groups_count,
                                                 .settled = announce_count_settled(node),
                                                 .moves_settled = announce_count_settled_moves(node),
+                                                .replicas_up = count_fewest_voters_up(node),
                                                 .down = list_down_nodes(node)};
     call->answer = placement_encode(table, table, &progress);
     waiter_finish(node, call, OK, NULL);

@@ -13,13 +13,16 @@ static struct members_replica_set replica_set_of(const struct node *node, slot_i
     return slot < table->replica_sets_count ? table->replica_sets[slot] : (struct members_replica_set){0};
 }
 
-struct members_replica_set members_assumed_voters(const struct group *group)
+struct members_replica_set members_voters(const struct group *group)
 {
-    const struct members_operation *operation = &group->node->membership->table.operation;
-    for (uint32_t i = 0; i < operation->moves_count; i++)
-        if (operation->moves[i].slot == group->slot && operation->moves[i].from.count < group->replica_set.count)
-            return operation->moves[i].from;
-    return group->replica_set;
+    if (!atomic_load(&group->holds) && group->role != RAFT_LEADER)
+        return group->reported_voters;
+
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    struct members_replica_set ret = {.count = status.config.voters_count};
+    memcpy(ret.ids, status.config.voters, sizeof(ret.ids));
+    return ret;
 }
 
 /* Whether `row` is the old or the new member of an unfinished replacement under one name, and the replica set lists
@@ -98,7 +101,10 @@ void members_config_changed(struct group *group)
                         wire_ids_have(config->voters_old, config->voters_old_count, self) ||
                         wire_ids_have(config->learners, config->learners_count, self);
 
+    /* The table is a plan. It says where the slot is only if nothing is moving. */
     group->replica_set = replica_set_of(node, group->slot);
+    if (!members_is_blank(node) && !members_may_move(&node->membership->table))
+        group->reported_voters = group->replica_set;
 
     /* When the leader removes this node from the slot, this node may never receive the log entry that says so.
      * is_in_config then stays true for ever. So also require that the member table assigns the slot to this node. */

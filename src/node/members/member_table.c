@@ -184,15 +184,6 @@ bool members_is_single(const struct node *node)
 
 /* ---- a new table ----------------------------------------------------------------------------- */
 
-/* Returns the number of slots in which the member should be a voter. */
-static uint32_t count_slots(const struct members *table, const struct members_row *row)
-{
-    uint32_t ret = 0;
-    for (uint32_t i = 0; i < table->replica_sets_count; i++)
-        ret += members_has(&table->replica_sets[i], row->id);
-    return ret;
-}
-
 static void copy_row_to_peer(const struct node *node, const struct members_row *row, struct peer *peer)
 {
     const struct members *table = &node->membership->table;
@@ -215,7 +206,6 @@ static void copy_row_to_peer(const struct node *node, const struct members_row *
     /* A member is awaited if it was added to the cluster, but has not connected yet, so that its row has no
      * incarnation. Revision 0 lists only the members with which the cluster began, so none of its rows is awaited. */
     peer->is_awaited = table->revision != 0 && row->incarnation == 0;
-    peer->slots = count_slots(table, row);
 }
 
 /* Warns if the table's number of replicas differs from the option, once for each new number. Call it before

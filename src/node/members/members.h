@@ -52,9 +52,9 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
 /* Updates group->holds and the group's replica set. Call it when the slot's Raft configuration or the member table has
  * changed. */
 void members_config_changed(struct group *group);
-/* Returns the voters of a slot, as far as a node without a replica can tell. They are its replica set. But a slot that
- * is getting more replicas counts with its old ones until the operation has ended. */
-struct members_replica_set members_assumed_voters(const struct group *group);
+/* Returns the present voters of a slot, which may differ from its replica set. The result is empty if they are
+ * unknown. */
+struct members_replica_set members_voters(const struct group *group);
 
 /* ---- a replica whose slot has moved to other nodes ------------------------------------------- */
 /* Cancels the removal of the replica. Called when the slot moves back to this node and an install arrives. */

@@ -37,6 +37,7 @@ bool placement_read_change(struct bytes bytes, struct node_member_change *ret);
  * operation moves. */
 struct placement_progress {
     uint32_t slots, settled, moves_settled;
+    uint32_t replicas_up; /* the voters that are up now, in the slot that has the fewest */
     struct placement_down down;
 };
 /* Encodes the moves that lead from the member table `from` to the table `to`, for node_placement_decode. If they are

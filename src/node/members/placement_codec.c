@@ -145,7 +145,7 @@ static struct node_placement *placement_of(const struct members *from, const str
     struct node_placement *ret = alloc_zero(sizeof(*ret) + to->replica_sets_count * sizeof(ret->moves[0]));
     ret->revision = to->revision;
     ret->replica_count = to->replica_count;
-    ret->replicas_up = count_fewest_up(to, &progress->down);
+    ret->replicas_up = from == to ? (uint8_t)progress->replicas_up : count_fewest_up(to, &progress->down);
     ret->feature_level = to->feature_level;
     ret->slots = progress->slots;
     add_nodes(ret, from, to);

@@ -59,17 +59,8 @@ static bool is_cut_off(const struct node *node)
  * is cut off from most of the cluster: the voters may then only seem to be down. */
 static bool slot_lacks_majority(const struct group *group)
 {
-    struct raft_status status;
-    raft_status(group->raft, &status);
-
-    /* Without a replica, this node knows the voters only from the member table. */
-    const node_id *voters = group->holds ? status.config.voters : group->replica_set.ids;
-    uint32_t voters_count = group->holds ? status.config.voters_count : group->replica_set.count;
-
-    uint32_t up_count = 0;
-    for (uint32_t i = 0; i < voters_count; i++)
-        up_count += node_peer_is_up(group->node, voters[i]);
-    return up_count <= voters_count / 2 && !is_cut_off(group->node);
+    struct members_replica_set voters = members_voters(group);
+    return !change_has_majority_up(group->node, &voters) && !is_cut_off(group->node);
 }
 
 /* Returns true if this node knows no leader of the slot, although other nodes may know one. This node is then unready,

@@ -218,6 +218,7 @@ bool change_update_row(const struct node *node, struct members_row *row);
 /* Whether this node cannot propose a table now: it does not lead slot 0, its replica is halted, or an earlier change is
  * not applied yet. */
 bool change_must_wait(const struct node *node);
+bool change_has_majority_up(const struct node *node, const struct members_replica_set *replica_set);
 /* Returns `wanted` if no member has ever had that id, else the lowest unused id. wanted may be 0. */
 node_id change_choose_id(const struct members *table, node_id wanted);
 /* Validates the change and builds the resulting table in *next. Sets change->id for a new node, whose zone is

@@ -79,9 +79,10 @@ struct group {
      * may read it */
     atomic_uint_fast64_t current_until_ms;
 
-    /* Set by members/. The replica set has the voters that the member table assigns to the slot. reported_leader: the
-     * node that has announced that it leads the slot; a node without a replica uses it instead of `leader`. */
-    struct members_replica_set replica_set;
+    /* Set by members/. The replica set has the voters that the member table assigns to the slot. A node without a
+     * replica knows the slot's present voters and its leader only from announcements. reported_voters stays when the
+     * slot loses its leader, and is empty while the voters are unknown. */
+    struct members_replica_set replica_set, reported_voters;
     node_id reported_leader;
 
     /* What disk_report last passed to raft_may_lead: whether this node may lead, and its free disk space */

@@ -134,10 +134,12 @@ node_id group_node_to_ask(const struct group *group)
         return other_leader;
 
     /* A node without a replica prefers the announced leader. If it is just giving up its replica, Raft may already know
-     * the next one. Any node of the replica set can pass a call on. */
-    node_id candidates[2 + ARRAY_LEN(group->replica_set.ids)] = {group->reported_leader, group->leader};
-    for (uint8_t i = 0; i < group->replica_set.count; i++)
-        candidates[2 + i] = group->replica_set.ids[i];
+     * the next one. Any voter can pass a call on. The replica set may have nodes that still wait for their copy. */
+    const struct members_replica_set *voters =
+        group->reported_voters.count > 0 ? &group->reported_voters : &group->replica_set;
+    node_id candidates[2 + ARRAY_LEN(voters->ids)] = {group->reported_leader, group->leader};
+    for (uint8_t i = 0; i < voters->count; i++)
+        candidates[2 + i] = voters->ids[i];
 
     /* An announcement is up to two seconds old. A node that has begun to stop since then may end before it answers. */
     node_id unwilling = 0;

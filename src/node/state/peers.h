@@ -26,7 +26,6 @@ struct peer {
     enum members_state state;
     bool is_awaited; /* the peer was added, and has not connected yet */
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];
-    uint32_t slots; /* number of slots that the peer should hold */
 
     /* From the peer's handshake */
     uint64_t incarnation;
