@@ -611,6 +611,7 @@ static void list_peers(struct node *node, uint64_t now_ms, struct node_cluster *
                        peer->refused_ms >= peer->contact_ms ? peer->refusal : "");
 
         out->leaving = peer->state == MEMBERS_LEAVING;
+        out->has_joined = peer->has_joined;
 
         /* `peer` has what the other node said in its handshake. This node has no handshake with itself. */
         out->incarnation = out->self ? ret->incarnation : peer->incarnation;

@@ -46,11 +46,13 @@ int ctl_run_certificate_get(struct ctl *ctl)
 
 /* ---- keys --------------------------------------------------------------------------------------- */
 
-/* Returns the number of replicas of each slot: the configured number, or the number of nodes if that is smaller.
- * `cluster` is the reply to /v1/cluster. */
+/* Returns the number of replicas of each slot: the configured number, or the number of nodes that stay if that is
+ * smaller. `cluster` is the reply to /v1/cluster. */
 static uint64_t count_replicas(const json_t *cluster)
 {
-    uint64_t nodes = json_array_size(json_object_get(cluster, "nodes"));
+    uint64_t nodes = 0;
+    JTREE_EACH (node, json_object_get(cluster, "nodes"))
+        nodes += !jtree_get_bool(node, "leaving", false);
     uint64_t configured = jtree_get_u64(cluster, "replica_count", 0);
     return MIN(nodes, configured);
 }

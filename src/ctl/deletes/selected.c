@@ -289,7 +289,7 @@ static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t dead
     client_line_end(&progress);
 
     if (has_timed_out)
-        return ctl_fail(CTL_NOT_YET, "the nodes have not purged their files yet");
+        return ctl_fail(CTL_NOT_YET, "the nodes have not purged their files and signed the certificate yet");
 
     /* After an error, repeat the request with ctl_call, only so that it prints the error and chooses the exit code. */
     return reply->status == 200 ? CTL_OK : ctl_call(ctl, &request, reply);

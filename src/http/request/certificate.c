@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Collects the signatures for a certificate of erasure (certificate.h). Every node is asked to sign. Some may fail,
- * as long as the signers are a majority of each slot's voters. */
+ * as long as the signers are a majority of the voters that each slot should have. */
 #include "http/request/certificate.h"
 
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 
 enum {
     ANSWER_TIMEOUT_MS = 1500, /* a node that does not answer within this time does not sign */
-    RETRY_PAUSE_MS = 20,      /* between two attempts */
+    RETRY_PAUSE_MS = 20,      /* before the second attempt */
     RETRY_FOR_MS = 4000       /* gives replicas time to learn that the purge is complete */
 };
 
@@ -21,6 +21,8 @@ struct issuing {
     const struct confirmations *confirmations;
     struct node_cluster cluster;
     struct node_call *calls; /* in the arena; one for each of cluster.peers */
+    bool is_any_silent; /* in the last attempt, a node that is not leaving has not answered */
+    uint64_t pause_ms; /* before the next attempt */
     uint64_t retry_until_ms; /* monotonic time after which the nodes are not asked again */
 };
 
@@ -59,17 +61,24 @@ static int compare_parts(const void *a, const void *b)
  * answers. Fails if too few nodes have signed. */
 static enum err write_certificate(struct request *req, struct arena *arena, struct why *why)
 {
-    const struct issuing *issuing = req->state;
+    struct issuing *issuing = req->state;
     struct node *node = http_node(req->http);
     struct certificate_part *parts = arena_zero(arena, req->calls_count * sizeof(*parts));
     struct certificate certificate = {.parts = parts, .issuer = node_self(node)};
 
     /* Keep only the valid statements. The next one overwrites a statement that is not valid. */
+    bool has_joined = false;
+    issuing->is_any_silent = false;
     for (uint32_t i = 0; i < req->calls_count; i++) {
+        const struct node_peer *peer = &issuing->cluster.peers[i];
+        has_joined |= peer->self && peer->has_joined;
+        issuing->is_any_silent |= req->calls[i].err != OK && !peer->leaving;
         if (decode_valid_statement(req, &req->calls[i], arena, &parts[certificate.parts_count]))
             certificate.parts_count++;
         node_call_free_result(&req->calls[i]);
     }
+    if (!has_joined) /* so no one has saved its key */
+        return why_set(why, ERR_BAD_FORMAT, "the node that was asked has not joined yet");
     if (certificate.parts_count == 0)
         return why_set(why, ERR_BAD_FORMAT, "no node has signed");
     qsort(parts, certificate.parts_count, sizeof(*parts), compare_parts);
@@ -96,7 +105,7 @@ static void ask_nodes(struct request *req);
  * nodes again, and gives up after RETRY_FOR_MS. */
 static void reply_or_ask_again(struct request *req)
 {
-    const struct issuing *issuing = req->state;
+    struct issuing *issuing = req->state;
     struct why cause = {.err = OK}, why;
     struct arena arena = request_new_arena(req);
     enum err err = write_certificate(req, &arena, &cause);
@@ -106,10 +115,19 @@ static void reply_or_ask_again(struct request *req)
     if (err == OK) {
         reply_send(req, 200, MEDIA_JSON);
     } else if (now_ms < issuing->retry_until_ms && !http_is_stopping(req->http)) {
-        request_wait_until(req, now_ms + RETRY_PAUSE_MS, ask_nodes);
+        issuing->pause_ms = MAX(issuing->pause_ms * 5 / 4, (uint64_t)RETRY_PAUSE_MS);
+        request_wait_until(req, now_ms + issuing->pause_ms, ask_nodes);
     } else {
+        /* Clients wait after a 409, as they do for the purge. */
+        if (issuing->is_any_silent)
+            err = why_set(&why, ERR_BUSY, "too few replicas can sign now: %s", cause.text);
+        else
+            err = why_set(&why, ERR_CONFLICT,
+                          "the messages are purged, but the certificate waits until all nodes have joined and have "
+                          "their replicas (see 'lethectl status'): %s",
+                          cause.text);
         buf_clear(&req->out); /* drops the invalid certificate */
-        reply_problem(req, why_set(&why, ERR_BUSY, "too few replicas can sign now: %s", cause.text), &why);
+        reply_problem(req, err, &why);
     }
 }
 

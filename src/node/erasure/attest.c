@@ -139,6 +139,19 @@ bool attest_ensure_rows(struct group *group, struct node_call *call, struct byte
 
 /* ---- the statement ---------------------------------------------------------------------------- */
 
+uint32_t attest_count_voters(const struct group *group)
+{
+    /* An operator saves the key of a node when it has joined. If its addition is cancelled, that never happens. */
+    const struct peer *self = node_find_peer(group->node, group->node->options.id);
+    if (self == NULL || !self->has_joined || !atomic_load(&group->holds) || !replica_is_complete(group))
+        return 0;
+
+    /* The saved keys demand a majority of the replicas that a slot has in the end. It may still have fewer. */
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    return MAX((uint32_t)status.config.voters_count, peers_count_wanted_copies(group->node));
+}
+
 /* Returns the statement's item for one slot in which the purge is proven. For a single delete, the fields that come
  * from the job are zero. */
 static struct certificate_slot describe_slot(const struct group *group, const struct recorded *recorded)
@@ -147,10 +160,8 @@ static struct certificate_slot describe_slot(const struct group *group, const st
     assert_in_tests(recorded->proof.is_applied);
     assert(replica_is_complete(group));
 
-    struct raft_status status;
-    raft_status(group->raft, &status);
     return (struct certificate_slot){.slot = group->slot,
-                                     .voters = status.config.voters_count,
+                                     .voters = attest_count_voters(group),
                                      .purged_from = recorded->proof.replicas,
                                      .purged_ms = recorded->proof.purged_ms,
                                      .deletes = recorded->job.deletes,
@@ -184,7 +195,7 @@ static void set_subject(const struct node *node, const struct recorded *recorded
 }
 
 /* Adds to the statement each slot in which the delete or the job `id` is recorded as purged. Considers only the
- * slots of which this node has a complete replica. */
+ * slots for which this node may sign. */
 static enum err add_slots(struct node *node, struct bytes id, struct arena *arena,
                           struct certificate_statement *statement, struct why *why)
 {
@@ -201,7 +212,7 @@ static enum err add_slots(struct node *node, struct bytes id, struct arena *aren
     for (slot_id slot = first_slot; slot < end_slot; slot++) {
         struct group *group = &node->groups[slot];
         struct recorded recorded;
-        if (!atomic_load(&group->holds) || !replica_is_complete(group))
+        if (attest_count_voters(group) == 0)
             continue;
 
         enum err err = is_delete ? read_delete(node, slot, delete_index, arena, &recorded)

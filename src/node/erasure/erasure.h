@@ -70,5 +70,8 @@ bool attest_ensure_rows(struct group *group, struct node_call *call, struct byte
 MUST_USE enum err attest(struct node *node, struct bytes id, struct buf *out, struct why *why);
 /* Appends a statement and its signature to buf, for node_attested_decode. */
 void attested_encode(struct buf *buf, const struct certificate_part *part);
+/* Returns the number of voters that this node states for the slot. A certificate needs the statements of more than half
+ * of them. Returns 0 if this node may not sign for the slot. */
+uint32_t attest_count_voters(const struct group *group);
 
 #endif

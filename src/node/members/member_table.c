@@ -206,6 +206,7 @@ static void copy_row_to_peer(const struct node *node, const struct members_row *
     /* A member is awaited if it was added to the cluster, but has not connected yet, so that its row has no
      * incarnation. Revision 0 lists only the members with which the cluster began, so none of its rows is awaited. */
     peer->is_awaited = table->revision != 0 && row->incarnation == 0;
+    peer->has_joined = operation_has_joined(table, row);
 }
 
 /* Warns if the table's number of replicas differs from the option, once for each new number. Call it before

@@ -132,6 +132,18 @@ bool operation_is_adding(const struct members *table, node_id id)
     return is_adding(&table->operation, id);
 }
 
+bool operation_has_joined(const struct members *table, const struct members_row *row)
+{
+    /* An operation names only one node, although the growth of a single node adds several. */
+    const struct members_operation *operation = &table->operation;
+    for (uint32_t i = 0; i < operation->rows_count; i++)
+        if (operation->rows[i].id == row->id && operation->rows[i].state == 0)
+            return false;
+
+    bool is_turned_away = row->state == MEMBERS_LEAVING && operation->state == MEMBERS_OPERATION_CANCELLED;
+    return !is_turned_away && !operation_is_adding(table, row->id);
+}
+
 /* Marks the operation as cancelled if it is still adding a member with this name, although that member is now leaving
  * and so will never finish joining. Unlike operation_cancel, this restores no old values. */
 static void cancel_addition(const struct members *table, struct members_operation *operation, const char *name,

@@ -55,6 +55,8 @@ void operation_start(const struct members *from, struct members *next, const str
 bool operation_end(struct members *next, uint64_t wall_ms);
 /* Whether a running operation adds this member. */
 bool operation_is_adding(const struct members *table, node_id id);
+/* Whether the member has joined for good: its addition is neither running nor cancelled. */
+bool operation_has_joined(const struct members *table, const struct members_row *row);
 /* Cancels each running operation that added a member with this name, if that member is now leaving. */
 void operation_cancel_additions(struct members *next, const char *name, uint64_t wall_ms);
 /* Cancels the operation that began with `revision`: restores the members, the placement of slots and the replica_count

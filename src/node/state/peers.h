@@ -25,6 +25,7 @@ struct peer {
     /* From the member table */
     enum members_state state;
     bool is_awaited; /* the peer was added, and has not connected yet */
+    bool has_joined; /* its addition is neither running nor cancelled */
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];
 
     /* From the peer's handshake */
