@@ -237,11 +237,10 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
                       "node %s has a new data directory (%016" PRIx64 ", was %016" PRIx64 "): " DIRECTORY_ADVICE,
                       sender, hello->incarnation, seen_incarnation);
 
-        /* If the sender is in the member table (!is_newer) and now has no data, its directory was emptied. Report
-         * that to on_blank, which may replace the advice in `why`. The sender is refused in any case. */
-        bool is_empty = cluster_identity_is_none(&hello->identity) && hello->part.count == 0;
-        if (is_empty && !peer->is_newer && net->events.on_blank != NULL)
-            net->events.on_blank(peer->id, why, net->events.arg);
+        /* If the sender is in the member table (!is_newer) and now is blank, its directory was emptied or restored.
+         * Report that to on_blank, which may replace the advice in `why`. The sender is refused in any case. */
+        if (cluster_identity_is_none(&hello->identity) && !peer->is_newer && net->events.on_blank != NULL)
+            net->events.on_blank(peer->id, /* is_restored */ hello->part.count > 0, why, net->events.arg);
         return net_count_refusal(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
     }
 
@@ -389,9 +388,16 @@ static enum err admit_non_member(struct net *net, const struct hello *hello, str
     if (*ret_peer != NULL)
         return OK;
 
-    (void)why_set(why, ERR_WRONG_IDENTITY,
-                  "node %s is not a member of the cluster of node %s: add it with 'lethectl node add'", hello->name,
-                  net->name);
+    /* A blank node has no cluster to which the sender could be added. It knows only its configuration. */
+    if (is_self_blank) {
+        (void)why_set(why, ERR_WRONG_IDENTITY,
+                      "'cluster.members' of node %s does not list node %s: list the present members there, and restart "
+                      "that node",
+                      net->name, hello->name);
+    } else {
+        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s is not a member yet: a single node adds the nodes that it lists; otherwise run "
+ "'lethectl node add', or 'lethectl node replace' if it succeeds another node", hello->name);
+    }
     return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
 }
 

@@ -87,9 +87,9 @@ struct net_events {
      * NULL. */
     void (*on_contacted)(node_id from, const char *name, const struct cluster_identity *identity,
                          struct cluster_standing standing, void *arg);
-    /* Called when this node refuses an empty node because the member with its name is known to have a different data
+    /* Called when this node refuses a blank node because the member with its name is known to have a different data
      * directory. May replace the text of `why`. Must not call functions of this module. May be NULL. */
-    void (*on_blank)(node_id member, struct why *why, void *arg);
+    void (*on_blank)(node_id member, bool is_restored, struct why *why, void *arg);
     void *arg; /* borrowed */
 };
 

@@ -85,9 +85,9 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
  *         ERR_WRONG_IDENTITY  it is not a member */
 MUST_USE enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation, uint32_t feature_level,
                               bool has_identity, struct why *why);
-/* Explains the refusal (ERR_NEW_DIRECTORY) of a node that has this member's name but an empty data directory. Sets
- * why to what happens next, or to what the automatic replacement of the member is waiting for. */
-void node_explain_blank(const struct node *node, node_id member, struct why *why);
+/* Explains the refusal (ERR_NEW_DIRECTORY) of a node that has this member's name but an empty or a restored data
+ * directory. Sets why to what happens next, or to what the operator must do. */
+void node_explain_blank(const struct node *node, node_id member, bool is_restored, struct why *why);
 /* Reports a failed handshake: the other node refused this one (is_by_peer), or this one refused the other. If this
  * node was refused, it may have been removed (ERR_REMOVED), have another data directory than before
  * (ERR_NEW_DIRECTORY), or have an older copy of its directory (ERR_OLD_DIRECTORY). */

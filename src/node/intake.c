@@ -195,6 +195,6 @@ void node_peer_refused(struct node *node, node_id id, bool is_by_peer, enum err 
     if (peer == NULL)
         return;
 
-    peers_refused(node, peer, text);
+    peers_refused(node, peer, /* has_new_directory */ !is_by_peer && err == ERR_NEW_DIRECTORY, text);
     members_peer_refused(node, peer, is_by_peer, err, text);
 }

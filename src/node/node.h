@@ -150,6 +150,14 @@ struct node_slot {
     struct node_replica replicas[RAFT_MEMBERS_MAX * 2];
 };
 
+/* Whether replica->lag is a number of entries that can be shown. It is not for a replica that has nothing, and needs a
+ * copy of the slot: a restore skips log indexes, so the log need not have begun at 1. */
+static inline bool node_is_lag_known(const struct node_slot *slot, const struct node_replica *replica)
+{
+    bool needs_first_copy = replica->match_index == 0 && replica->applied_index == 0 && slot->first_index > 1;
+    return !replica->unheard && !needs_first_copy;
+}
+
 /* Returns `replica_state` for the API, a static string: the name of slot->state, unless the replica is about to be
  * removed, does not exist on this node, or has lost log entries (amnesia). */
 static inline const char *node_slot_state_slug(const struct node_slot *slot)
@@ -464,7 +472,7 @@ struct node_cluster {
     uint32_t slots_uncopyable, first_uncopyable;
     uint32_t slots_full; /* slots led by this node that refuse appends for lack of disk space */
     bool is_stalled;     /* the loop has not run, or a disk batch has not ended, for several seconds */
-    char down[128];      /* ids of the nodes that are down, like "2, 3"; or "none" */
+    char down[128];      /* ids of the nodes that are down, like "2, 3 (has lost its data)"; or "none" */
     struct node_readiness readiness;
     char avoided[NODE_NOTICE_MAX_BYTES]; /* the reason for node_is_avoided; "": it is not */
     bool draining;

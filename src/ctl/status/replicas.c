@@ -24,6 +24,7 @@ static struct ctl_replica replica_of(const json_t *slot, const json_t *replica)
         .slot = jtree_get_u64(slot, "slot", 0),
         .node = jtree_get_u64(replica, "node", 0),
         .is_known = jtree_get_u64(replica, "match_index", UINT64_MAX) != UINT64_MAX,
+        .is_lag_known = jtree_get_u64(replica, "lag_count", UINT64_MAX) != UINT64_MAX,
         .match_index = jtree_get_u64(replica, "match_index", 0),
         .applied_index = jtree_get_u64(replica, "applied_index", 0),
         .lag = jtree_get_u64(replica, "lag_count", 0),
@@ -84,7 +85,7 @@ json_t *ctl_replica_json(const struct ctl_replica *replica)
                         {"role", jtree_text(replica->role)}, {"state", jtree_text(replica->state)},
                         {"match_index", jtree_u64_if_known(replica->is_known, replica->match_index)},
                         {"applied_index", jtree_u64_if_known(replica->is_known, replica->applied_index)},
-                        {"lag_count", jtree_u64_if_known(replica->is_known, replica->lag)},
+                        {"lag_count", jtree_u64_if_known(replica->is_lag_known, replica->lag)},
                         {"checked", jtree_text(replica->consistency_check_result)}, {"transfer", transfer});
 }
 
@@ -130,7 +131,7 @@ static void add_replica_row(const struct ctl_replica *replica, void *arg)
         client_table_addf(output->table, "%s", ctl_plain_replica_state(replica->state));
         ctl_add_if_known(output->table, replica->is_known, replica->match_index); /* its last stored entry */
         ctl_add_if_known(output->table, replica->is_known, replica->applied_index);
-        ctl_add_if_known(output->table, replica->is_known, replica->lag);
+        ctl_add_if_known(output->table, replica->is_lag_known, replica->lag);
         client_table_addf(output->table, "%s", replica->consistency_check_result);
         ctl_append_transfer(replica, &transfer);
         client_table_add(output->table, buf_bytes(&transfer));

@@ -327,7 +327,7 @@ static void add_lag_cell(struct client_table *table, const struct replica_totals
     for (size_t i = 0; i < totals->lagging_count; i++) {
         if (totals->lagging[i].node == node) {
             lag += totals->lagging[i].lag;
-            is_known = is_known && totals->lagging[i].is_known;
+            is_known = is_known && totals->lagging[i].is_lag_known;
         }
     }
     ctl_add_if_known(table, is_known, lag);
@@ -395,7 +395,7 @@ static void append_lagging(const struct overview *overview, struct buf *out)
         ctl_add_node(table, replica->node);
         client_table_addf(table, "%s", replica->role);
         client_table_addf(table, "%s", ctl_plain_replica_state(replica->state));
-        ctl_add_if_known(table, replica->is_known, replica->lag);
+        ctl_add_if_known(table, replica->is_lag_known, replica->lag);
         client_table_add(table, buf_bytes(&transfer));
         buf_done(&transfer);
     }

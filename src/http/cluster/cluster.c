@@ -139,7 +139,7 @@ static const char *role_of(const struct node_replica *replica)
 }
 
 /* Returns a replica as JSON. Its indexes and lag are null if it has not answered the current leader yet. */
-static json_t *replica_json(const struct node_replica *replica)
+static json_t *replica_json(const struct node_slot *slot, const struct node_replica *replica)
 {
     static const char *const states[] = {[NODE_PROBE] = "probe",
                                          [NODE_REPLICATE] = "replicate",
@@ -156,7 +156,7 @@ static json_t *replica_json(const struct node_replica *replica)
                         {"match_index", jtree_u64_if_known(!replica->unheard, replica->match_index)},
                         {"applied_index", jtree_u64_if_known(!replica->unheard, replica->applied_index)},
                         {"state", jtree_text(states[replica->state])},
-                        {"lag_count", jtree_u64_if_known(!replica->unheard, replica->lag)},
+                        {"lag_count", jtree_u64_if_known(node_is_lag_known(slot, replica), replica->lag)},
                         {"checked", jtree_text(checked[replica->checked])},
                         {"checked_index", jtree_nonzero(replica->checked_index)},
                         {"transfer", has_transfer ? copy_progress_json(replica) : NULL});
@@ -179,7 +179,7 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local_route, cons
 
     json_t *replicas = json_array();
     for (uint32_t i = 0; i < slot->replicas_count; i++)
-        json_array_append_new(replicas, replica_json(&slot->replicas[i]));
+        json_array_append_new(replicas, replica_json(slot, &slot->replicas[i]));
 
     return JTREE_OBJECT({"slot", jtree_u64(slot->slot)}, {"leader", jtree_u64(slot->leader)},
                         {"term", jtree_u64(slot->term)}, {"commit_index", jtree_u64(slot->commit_index)},

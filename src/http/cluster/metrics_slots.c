@@ -259,8 +259,8 @@ static void write_slot_gauge(struct buf *out, const char *prefix, const struct s
     }
 }
 
-/* Writes the lag of the other replicas in each slot that this node (`self`) leads. A replica that has not answered yet
- * ("unheard") is left out, because its lag is unknown. `slots` has the state of every slot. */
+/* Writes the lag of the other replicas in each slot that this node (`self`) leads. A replica whose lag is unknown is
+ * left out. `slots` has the state of every slot. */
 static void write_replica_lags(struct buf *out, const char *prefix, node_id self, const struct node_slot *slots,
                                uint32_t slots_count)
 {
@@ -271,7 +271,7 @@ static void write_replica_lags(struct buf *out, const char *prefix, node_id self
             continue;
         for (uint32_t j = 0; j < slots[i].replicas_count; j++) {
             const struct node_replica *replica = &slots[i].replicas[j];
-            if (replica->node != self && !replica->unheard)
+            if (replica->node != self && node_is_lag_known(&slots[i], replica))
                 buf_printf(out, "%sreplica_lag_entries{slot=\"%u\",replica=\"%" PRIu64 "\"} %" PRIu64 "\n", prefix, i,
                            replica->node, replica->lag);
         }

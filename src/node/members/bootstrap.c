@@ -287,22 +287,19 @@ static void explain_why_blank(const struct node *node, const struct peer *blocke
                               struct buf *text)
 {
     const struct membership *membership = node->membership;
-    if (node_rejection(node) == ERR_NEW_DIRECTORY && !node->is_restored) {
+    if (node_rejection(node) == ERR_NEW_DIRECTORY) {
         buf_append_string(text, membership->directory_refusal_text);
         return;
     }
 
     buf_printf(text, "the data directory is %s, ", node->is_restored ? "restored" : "empty");
     if (node->is_restored && blocker_has_data) {
-        buf_printf(text,
-                   "but node %.30s is in a cluster. To join that one, move this directory aside, and start empty. To "
-                   "replace it, stop its nodes, and move their directories aside",
-                   blocker->member.name);
+        buf_printf(text, "but " RESTORED_BESIDE_CLUSTER, blocker->member.name);
     } else if (membership->growth.inbound_name[0] != 0 && !blocker_has_data) {
         /* Another node has connected and treats this node as a member, so a cluster already exists. */
         buf_printf(text,
-                   "but node %.30s has data and calls this node a member: no cluster begins. To give up that data, "
-                   "stop its nodes and restart this one",
+                   "but node %.30s has data and calls this node a member: no cluster begins. To join, list its nodes "
+                   "in 'cluster.members' here. To give up that data, stop them. Then restart this node",
                    membership->growth.inbound_name);
     } else if (blocker == NULL) {
         buf_append_string(text, "and the cluster is about to begin");
@@ -312,7 +309,7 @@ static void explain_why_blank(const struct node *node, const struct peer *blocke
                    "another node with it (lethectl node replace)",
                    blocker->member.name);
     } else if (blocker->refusal[0] != 0) {
-        buf_printf(text, "and node %.30s refuses this node: %.160s", blocker->member.name, blocker->refusal);
+        buf_printf(text, "and node %.30s refuses this node: %.190s", blocker->member.name, blocker->refusal);
     } else {
         struct buf names = BUF_INIT;
         list_missing_nodes(node, &names);

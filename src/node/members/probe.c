@@ -61,7 +61,7 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
     if (!cluster_identity_is_none(&found->identity)) {
         return why_set(why, ERR_CONFLICT,
                        "node %s has data of another cluster, %s: to add it, stop it, move its data directory "
-                       "aside, and start it",
+                       "aside, list the present members in its 'cluster.members', and start it",
                        name, cluster_identity_text(&found->identity).text);
     }
 

@@ -129,8 +129,8 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
 
     /* `err` says what is wrong with the node that was refused. */
     if (!is_by_peer)
-        notes_of(node, peer)->has_new_directory |= err == ERR_NEW_DIRECTORY;
-    else if (err == ERR_REMOVED)
+        return;
+    if (err == ERR_REMOVED)
         rejection_set_removed(node, text);
     else if (err == ERR_NEW_DIRECTORY)
         handle_our_directory_refused(node, peer);
@@ -146,7 +146,7 @@ void members_peer_up(struct node *node, struct peer *peer, const struct node_pee
     struct peer_notes *notes = notes_of(node, peer);
     notes->is_blank = hello->is_blank;
     notes->part = hello->part;
-    notes->needs_probe = notes->has_new_directory = false;
+    notes->needs_probe = false;
 
     /* If the peer had refused this node's data directory, this node has been rejecting requests. That reason is
      * gone. */

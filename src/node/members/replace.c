@@ -145,7 +145,26 @@ static enum err plan_replacement(const struct node *node, const struct members_r
     return change_make_table(node, &change, /* zone: that of the old member */ "", next, why);
 }
 
-void node_explain_blank(const struct node *node, node_id member, struct why *why)
+/* Tells the operator what to do with a restored node that has the name of the member `row`. It can never join this
+ * cluster. An empty node can, but only if every slot has a majority without the member. */
+static void explain_restored(const struct node *node, const struct members_row *row, struct why *why)
+{
+    for (slot_id slot = 0; slot < node->groups_count; slot++) {
+        struct members_replica_set voters = members_voters(&node->groups[slot]);
+        if (!change_has_majority_up(node, &voters)) {
+            (void)why_set(why, ERR_NEW_DIRECTORY,
+                          "node %.24s is restored, but node %.24s is in a cluster, whose slot %u has no majority. "
+                          "Start its nodes with the data that they had in it. If that is lost, stop all nodes, and "
+                          "restore the whole cluster",
+                          row->name, node->options.name, slot);
+            return;
+        }
+    }
+    (void)why_set(why, ERR_NEW_DIRECTORY, "node %.24s is restored, but " RESTORED_BESIDE_CLUSTER, row->name,
+                  node->options.name);
+}
+
+void node_explain_blank(const struct node *node, node_id member, bool is_restored, struct why *why)
 {
     const struct members_row *row = members_find(&node->membership->table, member);
     struct members next = {0};
@@ -155,8 +174,10 @@ void node_explain_blank(const struct node *node, node_id member, struct why *why
         return;
     }
 
-    /* Plan the replacement only to learn whether something prevents it. */
-    if (plan_replacement(node, row, /* id: any */ 0, &next, &obstacle) == OK)
+    /* The replacement is planned only to learn whether something prevents it. */
+    if (is_restored)
+        explain_restored(node, row, why);
+    else if (plan_replacement(node, row, /* id: any */ 0, &next, &obstacle) == OK)
         (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has lost its data, and is about to be replaced", row->name);
     else
         (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has lost its data; %s", row->name, obstacle.text);
@@ -219,7 +240,7 @@ bool replace_handle_probe(struct node *node, uint64_t probe_number, const struct
     /* If the table has not recorded the member's incarnation yet, the comparison above proves nothing: the member
      * may be blank because it is starting for the first time. Then require other evidence of a lost disk: this node
      * must have refused the member for having another incarnation than in its previous connection. */
-    if (row->incarnation == 0 && !notes_of(node, node_find_peer(node, row->id))->has_new_directory)
+    if (row->incarnation == 0 && !node_find_peer(node, row->id)->has_new_directory)
         return true;
 
     propose_replacement(node, row, found);

@@ -50,7 +50,6 @@ struct peer_notes {
     struct cluster_part part;     /* what a restore has written into that directory */
     bool refuses_our_directory;   /* the peer refuses this node, which it knows with another data directory */
     bool needs_probe;             /* a handshake has failed since replace.c last probed the peer's address */
-    bool has_new_directory;       /* this node refused the peer, which it knows with another data directory */
     uint64_t transfer_failed_ms;  /* when a leadership transfer to the peer last failed; 0: never */
     uint64_t transfer_backoff_ms; /* delay from then to the next transfer; 0 again once one succeeds */
 };
@@ -246,6 +245,10 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
                      struct why *why);
 
 /* ---- bootstrap.c ----------------------------------------------------------------------------- */
+/* The advice to a restored node that finds a cluster, with the name of a node of that cluster. */
+#define RESTORED_BESIDE_CLUSTER \
+    "node %.24s is in a cluster. To join that one, move the restored directory aside, and start empty. To replace " \
+    "it, stop its nodes, and move their directories aside"
 /* Reads the stored cluster identity and first member table. Returns ERR_NOT_FOUND if the data directory is blank. */
 enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struct members *ret_first, struct why *why);
 /* Loads the cluster identity. A node that is alone in 'cluster.members' creates the identity at its first start. */

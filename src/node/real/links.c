@@ -157,10 +157,10 @@ static void on_contacted(node_id from, const char *name, const struct cluster_id
     node_peer_inbound(real->node, from, name, identity, standing);
 }
 
-static void on_blank(node_id member, struct why *why, void *arg)
+static void on_blank(node_id member, bool is_restored, struct why *why, void *arg)
 {
     struct real *real = arg;
-    node_explain_blank(real->node, member, why);
+    node_explain_blank(real->node, member, is_restored, why);
 }
 
 /* Called with the result of links_probe, which asks who listens at an address. answer is NULL if no node has

@@ -36,7 +36,7 @@ void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, s
     for (uint32_t i = 0; i < node->peers_count && len < size; i++) {
         const struct peer *peer = &node->peers[i];
         if (!peer_is_up(node, peer, now_ms))
-            len += (size_t)snprintf(ret_text + len, size - len, "%s%" PRIu64, len == 0 ? "" : ", ", peer->member.id);
+            len += (size_t)snprintf(ret_text + len, size - len, "%s%" PRIu64 "%s", len == 0 ? "" : ", ", peer->member.id, peer->has_new_directory ? " (has lost its data)" : "");
     }
 }
 
@@ -108,12 +108,14 @@ void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_
     (void)snprintf(peer->version, sizeof(peer->version), "%s", hello->version);
     (void)snprintf(peer->reported_zone, sizeof(peer->reported_zone), "%s", hello->zone);
     peer->refusal[0] = 0;
+    peer->has_new_directory = false;
     mutex_unlock(&node->view_lock);
 }
 
-void peers_refused(struct node *node, struct peer *peer, const char *text)
+void peers_refused(struct node *node, struct peer *peer, bool has_new_directory, const char *text)
 {
     mutex_lock(&node->view_lock);
+    peer->has_new_directory |= has_new_directory;
     (void)snprintf(peer->refusal, sizeof(peer->refusal), "%s", text);
     peer->refused_ms = node->now_ms;
     mutex_unlock(&node->view_lock);

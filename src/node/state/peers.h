@@ -34,6 +34,7 @@ struct peer {
     char version[32], reported_zone[MEMBERS_ZONE_MAX_BYTES + 1]; /* reported_zone: the zone in its own configuration */
     char refusal[256];   /* why a connection with the peer was refused; "": it was not */
     uint64_t refused_ms; /* when that was */
+    bool has_new_directory; /* this node has refused the peer, which it knows with another data directory */
 };
 
 struct peer *node_find_peer(const struct node *node, node_id id); /* NULL: not a member */
@@ -59,7 +60,8 @@ void peers_turn(struct node *node);
 
 /* Records what the peer has reported about itself in a successful handshake. */
 void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_hello *hello);
-void peers_refused(struct node *node, struct peer *peer, const char *text); /* records why a handshake failed */
+/* Records why a handshake has failed. */
+void peers_refused(struct node *node, struct peer *peer, bool has_new_directory, const char *text);
 
 /* Returns the node to ask about a slot that this node does not lead. Normally that is the slot's leader. If this node
  * has no replica of the slot and knows no leader that is up and willing to lead, it chooses a node that is up and

@@ -307,12 +307,16 @@ static void update_alarms(struct node *node, const struct poll *poll, bool is_co
         alarm_hold(node, NODE_ALARM_CLOCK_UNCONFIRMED,
                    "%s until the clocks have been steady for %d s: if this lasts, check NTP on all nodes", effect,
                    TIME_FRESH_MS / 1000);
-    } else {
-        bool hears_majority = poll->heard_count * 2 > poll->members_count;
+    } else if (poll->heard_count * 2 > poll->members_count) {
         alarm_hold(node, NODE_ALARM_CLOCK_UNCONFIRMED,
-                   "%s until the clocks of %u of the %u nodes agree within %d s; %u can be reached: %s", effect,
-                   poll->members_count / 2 + 1, poll->members_count, TIME_STEP_MS / 1000, poll->heard_count,
-                   hears_majority ? "correct their clocks" : "start or reconnect the others, or remove lost ones");
+                   "%s until the clocks of %u of the %u nodes agree within %d s; %u can be reached: correct their "
+                   "clocks",
+                   effect, poll->members_count / 2 + 1, poll->members_count, TIME_STEP_MS / 1000, poll->heard_count);
+    } else {
+        alarm_hold(node, NODE_ALARM_CLOCK_UNCONFIRMED,
+                   "only %u of the %u nodes can be reached, so %s: start or reconnect the others. Remove lost ones, or "
+                   "see 'lethed restore' if slots have no majority without them",
+                   poll->heard_count, poll->members_count, effect);
     }
 
     /* Compare this node's own clock with the majority, or without a majority with the time that it uses. */

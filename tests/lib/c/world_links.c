@@ -36,6 +36,12 @@ static const struct members_row *find_named(const struct machine *machine, struc
     return members_find_named(node_members(machine->node), machine->world->members[peer.id - 1].name, peer.incarnation);
 }
 
+static bool is_restored(const struct world *world, node_id id)
+{
+    const struct node *node = world->machines[id].node;
+    return node != NULL && node_part(node)->count > 0;
+}
+
 static enum err admit_blank(const struct machine *machine, struct greeting peer, struct why *why)
 {
     const struct members_row *row = find_named(machine, peer);
@@ -44,7 +50,7 @@ static enum err admit_blank(const struct machine *machine, struct greeting peer,
     uint64_t known = row->incarnation != 0 ? row->incarnation : machine->known[row->id];
     if (known != 0 && known != peer.incarnation) {
         if (why != NULL)
-            node_explain_blank(machine->node, row->id, why);
+            node_explain_blank(machine->node, row->id, is_restored(machine->world, peer.id), why);
         return ERR_NEW_DIRECTORY;
     }
     return row->id == peer.id ? OK : why_set(why, ERR_WRONG_IDENTITY, "another machine has this id");
