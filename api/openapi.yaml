@@ -877,6 +877,7 @@ paths:
       summary: Returns a signed certificate that all nodes have purged a delete.
       description: >-
         409 names the nodes that have not purged it yet. Once all have, a majority of the slot's replicas is enough to sign.
+        The reply is also 409 while that majority needs nodes that are still joining, or replicas that are still being copied.
         If a request became several deletes, the certificate of its `delete_id` covers all of them.
       parameters:
       - $ref: '#/components/parameters/delete_id'
@@ -2266,7 +2267,8 @@ paths:
       summary: Returns a signed certificate that all nodes have purged what a job deleted.
       description: >-
         409 says that the job is still deleting, or names the nodes that have not purged its messages yet. Once all have, a
-        majority of each slot's replicas is enough to sign. A job that was cancelled has no certificate. Neither has one in the
+        majority of each slot's replicas is enough to sign. The reply is also 409 while that majority needs nodes that are still
+        joining, or replicas that are still being copied. A job that was cancelled has no certificate. Neither has one in the
         state `held`: the reply is 423.
       parameters:
       - $ref: '#/components/parameters/job_id'
@@ -4464,6 +4466,7 @@ components:
         slot_count:
           type: integer
           format: int64
+          description: The slots in which the node has a voting replica. Replicas that are planned or being copied do not count.
         leader_count:
           type: integer
           format: int64
@@ -4567,7 +4570,9 @@ components:
         up_replica_count:
           type: integer
           format: int64
-          description: Replicas on nodes that are up, after the change, in the slot that has the fewest.
+          description: >-
+            Replicas on nodes that are up, in the slot that has the fewest. A plan counts those after the change. Otherwise
+            only the present voters count.
         done:
           type: boolean
           description: Every slot is held by exactly the nodes that should hold it.
@@ -4876,7 +4881,7 @@ components:
                 - integer
                 - 'null'
                 format: int64
-                description: null if the replica has not replied to this leader yet
+                description: null if the replica has not replied to this leader yet, or waits for its first copy of the slot
               checked:
                 type: string
                 enum:

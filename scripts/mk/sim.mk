@@ -5,7 +5,7 @@ N ?= 400
 
 SIM_SHARED := language scenario simulate tally
 SIM_CORE := core_model core_disk core_checks core_backend core_expect
-SIM_NODE := node_sim node_witness node_clients node_checks node_expect \
+SIM_NODE := copies node_sim node_witness node_clients node_checks node_expect \
             node_converge node_members node_versions node_audit node_damage node_restore node_purge node_users node_forget node_expiry \
             node_senders node_holds node_time node_import node_rolling node_sick node_space node_volumes node_readers node_waiters node_consumers node_edits node_progress node_backend
 sim_objs = $(patsubst %,$(PLAIN)/tests/sim/%.o,$(1))
@@ -33,7 +33,7 @@ SIM_NODE_PROGRAMS := $(BUILD)/sim/sim-node $(BUILD)/sim/sim-founding
 $(BUILD)/sim/sim-node: $(SIM_NODE_OBJS) $(SIM_NODE_LIBS)
 	$(call link,backup node $(NEED_node))
 
-$(BUILD)/sim/sim-founding: $(call sim_objs,sim_founding founding_backend $(SIM_SHARED)) $(SIM_NODE_LIBS)
+$(BUILD)/sim/sim-founding: $(call sim_objs,sim_founding founding_backend copies $(SIM_SHARED)) $(SIM_NODE_LIBS)
 	$(call link,backup node $(NEED_node))
 
 .PHONY: sim-node sim-rocks sim-founding

@@ -61,8 +61,8 @@ struct certificate_job {
 /* What a slot has recorded about a delete or a job. Except for `voters`, every replica of the slot states the same. */
 struct certificate_slot {
     uint32_t slot;
-    uint32_t voters;             /* the voters that the slot has when the member signs, or more if it should have more */
-    uint64_t purged_ms;          /* by this time all nodes had purged the messages, in ms since 1970 */
+    uint32_t voters;    /* the voters that the slot has when the member signs, or more if it should have more */
+    uint64_t purged_ms; /* by this time all nodes had purged the messages, in ms since 1970 */
     struct node_set purged_from; /* the slot's replicas at that time */
     /* Only for a job: */
     uint64_t deletes, messages;

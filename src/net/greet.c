@@ -395,8 +395,10 @@ static enum err admit_non_member(struct net *net, const struct hello *hello, str
                       "that node",
                       net->name, hello->name);
     } else {
-        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s is not a member yet: a single node adds the nodes that it lists; otherwise run "
- "'lethectl node add', or 'lethectl node replace' if it succeeds another node", hello->name);
+        (void)why_set(why, ERR_WRONG_IDENTITY,
+                      "node %s is not a member yet: a single node adds the nodes that it lists; otherwise run "
+                      "'lethectl node add', or 'lethectl node replace' if it succeeds another node",
+                      hello->name);
     }
     return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
 }

@@ -414,7 +414,7 @@ struct node_peer {
     char zone[NODE_ZONE_MAX_BYTES + 1];
     char refusal[256]; /* why connections between it and this node are refused; "": they are not */
     bool up, self, draining, leaving;
-    bool has_joined; /* its addition is neither running nor cancelled */
+    bool has_joined;          /* its addition is neither running nor cancelled */
     uint64_t incarnation;     /* random number that identifies its data directory; 0: unknown */
     uint32_t feature_level;   /* 0: unknown */
     uint64_t last_contact_ms; /* time since its last packet; NODE_UNKNOWN: none since this node started */

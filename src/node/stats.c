@@ -692,10 +692,12 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     for (uint32_t i = 0; i < ret->peers_count; i++)
         up_count += ret->peers[i].up;
     if (ret->notice[0] == 0 && node->peers_count > 1 && !time_is_known(node))
-        (void)snprintf(ret->notice, sizeof(ret->notice), "%s; nodes that are down: %s",
-                       up_count > ret->peers_count / 2 ? "the time is unknown until the clocks of a majority agree"
-                                                       : "no majority of the nodes is up: start them, or if their data is lost, see 'lethed restore'",
-                       ret->down);
+        (void)snprintf(
+            ret->notice, sizeof(ret->notice), "%s; nodes that are down: %s",
+            up_count > ret->peers_count / 2
+                ? "the time is unknown until the clocks of a majority agree"
+                : "no majority of the nodes is up: start them, or if their data is lost, see 'lethed restore'",
+            ret->down);
 
     count_slots(node, now_ms, ret);
     mutex_unlock(&node->view_lock);

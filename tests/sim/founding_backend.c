@@ -18,7 +18,7 @@
  *     start N [alone=1] [upto=ID]   crash N [lose=unsynced]   wipe N   cut 1,2|3   heal   run MS [delay=ms] [loss=%] [disk=ms]
  *     restore N [from=backup] [part=1 of=1] [margin=10]       (otherwise from its own folder)
  *     send N [count=]     read N                    clear N   (an operator clears its alarm cluster_replaced)
- *     expect empty|member|serves|refuses|replaced|unclearable|missing_nodes N      expect copies N up=COUNT
+ *     expect empty|member|serves|refuses|replaced|unclearable|missing_nodes|certifies N      expect copies N up=COUNT
  *     expect calm N       (it has no alarm)        expect says N WORD   (in its notice, with _ for a space)
  *     aside N             (its folder is kept, and it gets an empty one)   return N   (and gets the old one back)
  *     backup N            (the folder of a stopped node is kept, for restores on any node)
@@ -30,6 +30,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "copies.h"
 #include "language.h"
 #include "memrestore.h"
 #include "msg/msg.h"
@@ -91,6 +92,7 @@ struct founding {
     struct copy backup;
     node_id backup_node;
     unsigned backups;
+    struct copies stated_copies;
     bool has_begun, has_grown, has_disputed, has_replaced, has_begun_in_parts, has_refused_parts; /* for the tally */
 };
 
@@ -251,6 +253,7 @@ static void turned(struct machine *machine)
     struct restored *restored = find_restored(founding, machine->incarnation);
     struct cluster_standing before = founding->standings[machine->id], now = node_standing(machine->node);
     founding->standings[machine->id] = now;
+    check_copies(&founding->stated_copies, machine);
     if (founding->restores == 0)
         return;
 
@@ -692,6 +695,9 @@ static enum step expect(struct founding *founding, const struct words *words, no
     struct node_alarm alarms[NODE_ALARM_KINDS];
     if (strcmp(what, "calm") == 0)
         return node_get_alarms(node, alarms) == 0 ? STEP_OK : fail(founding, alarms[0].detail, id);
+    if (strcmp(what, "certifies") == 0)
+        return is_certifiable(&founding->world->machines[id], /* slot */ 0) ? STEP_OK
+                                                                            : fail(founding, "lacks signers", id);
     if (strcmp(what, "copies") == 0)
         return expect_copies(founding, id, words_number(words, "up", 0));
     for (enum node_alarm_kind kind = 0; kind < NODE_ALARM_KINDS; kind++)

@@ -162,6 +162,77 @@ bool world_is_settled(struct world *world, slot_id slot, const struct raft_statu
            memcmp(config->voters, replica_set->ids, replica_set->count * sizeof(replica_set->ids[0])) == 0;
 }
 
+static uint32_t load_of(const struct members *table, node_id id)
+{
+    uint32_t ret = 0;
+    for (slot_id slot = 0; slot < table->replica_sets_count; slot++)
+        ret += members_has(&table->replica_sets[slot], id);
+    return ret;
+}
+
+/* Counts the other nodes of the set that are in the zone of node `id`. */
+static uint32_t count_neighbours(const struct members *table, const struct members_replica_set *replica_set, node_id id,
+                                 node_id without)
+{
+    const char *zone = members_find(table, id)->zone;
+    uint32_t ret = 0;
+    for (uint8_t i = 0; i < replica_set->count && zone[0] != '\0'; i++)
+        ret += replica_set->ids[i] != without && strcmp(members_find(table, replica_set->ids[i])->zone, zone) == 0;
+    return ret;
+}
+
+/* Whether one move of the slot would make the load more even, at no cost to its spread over the zones. */
+static bool should_move(const struct members *table, const struct members_replica_set *replica_set)
+{
+    for (uint8_t i = 0; i < replica_set->count; i++) {
+        node_id from = replica_set->ids[i];
+        for (const struct members_row *to = table->rows; to < table->rows + table->rows_count; to++)
+            if (to->state == MEMBERS_ACTIVE && !members_has(replica_set, to->id) &&
+                load_of(table, to->id) + 2 <= load_of(table, from) &&
+                count_neighbours(table, replica_set, to->id, from) <= count_neighbours(table, replica_set, from, from))
+                return true;
+    }
+    return false;
+}
+
+/* Whether a member's status shows other voters than the slot's replica set. */
+static bool is_misreported(struct world *world, const struct members *table, slot_id slot)
+{
+    const struct members_replica_set *replica_set = &table->replica_sets[slot];
+    for (node_id id = 1; id <= world->nodes; id++) {
+        struct node_slot view;
+        if (world_is_member(world, id) && node_get_slot_without_counts(world_node(world, id), slot, &view) &&
+            (view.voters_count != replica_set->count ||
+             memcmp(view.voters, replica_set->ids, replica_set->count * sizeof(node_id)) != 0))
+            return true;
+    }
+    return false;
+}
+
+bool has_late_placement(struct world *world, struct why *why)
+{
+    const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
+    if (table == NULL || table->revision == 0)
+        return false;
+    for (const struct members_row *row = table->rows; row < table->rows + table->rows_count; row++)
+        if (members_is_live(row) && world_has_lost_disk(world, row->id))
+            return false;
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        if (world_is_stuck(world, slot))
+            return false;
+
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        node_id leader = world_leader(world, slot);
+        if (leader == 0 || !is_certifiable(&world->machines[leader], slot))
+            return why_set(why, ERR_BUSY, "I122: too few nodes sign for slot %u", slot) != OK;
+        if (is_misreported(world, table, slot))
+            return why_set(why, ERR_BUSY, "I123: a node does not learn the voters of slot %u", slot) != OK;
+        if (table->operation.state != MEMBERS_OPERATION_CANCELLED && should_move(table, &table->replica_sets[slot]))
+            return why_set(why, ERR_BUSY, "I117: slot %u does not move to an emptier node", slot) != OK;
+    }
+    return false;
+}
+
 /* Whether all members that the node knows have left. It then receives no table until its
  * operator configures other members. */
 static bool knows_nobody_left(struct world *world, node_id id)

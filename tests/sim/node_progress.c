@@ -295,7 +295,7 @@ static bool has_late_work(struct world *world, struct why *why)
         if (has_late_node(&world->machines[id], why))
             return true;
     }
-    return keeps_old_delete_records(world, why);
+    return has_late_placement(world, why) || keeps_old_delete_records(world, why);
 }
 
 /* A simulated link can lose a call without breaking, and a check would wait for its reply for hours. */

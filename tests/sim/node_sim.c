@@ -28,6 +28,7 @@ static void on_turned(struct machine *machine)
     history->must_end += history->must_end > 0;
     check_turned(machine);
     note_reached(machine);
+    check_copies(&machine->world->sim->copies, machine);
     check_space(machine);
     check_volume(machine);
     waiters_turn(machine);

@@ -4,6 +4,7 @@
 #ifndef SIM_NODE_SIM_H
 #define SIM_NODE_SIM_H
 
+#include "copies.h"
 #include "language.h"
 #include "store/store.h"
 #include "tally.h"
@@ -90,6 +91,7 @@ struct sim {
     uint64_t revision;                             /* of the newest table so far, and values from it: */
     uint32_t level_in_force, replicas;
     uint64_t commands, elections;
+    struct copies copies;
     struct tally events; /* for example installs and losses */
     /* Too many wall clocks were wrong to know the time: for stamps, and for deletes by age.
      * Stay set. */
@@ -190,6 +192,7 @@ bool world_is_in_slot(const struct raft_config *config, node_id id);
 void check_replica_count(struct world *world, const struct members *table);
 /* Whether the slot has the replicas of the newest table, or cannot get them because a member
  * lost its disk. */
+bool has_late_placement(struct world *world, struct why *why); /* I117, and the progress of I122 and I123 */
 bool world_is_settled(struct world *world, slot_id slot, const struct raft_status *leader);
 /* Whether another node knows another data directory of this node, or a newer state of the folder. */
 bool world_has_lost_disk(struct world *world, node_id id);

@@ -7,7 +7,7 @@
 #include "ctl/common/command.h"
 
 struct ctl_replica {
-    bool is_known; /* whether match_index and applied_index are known; if not, they are 0 */
+    bool is_known;     /* whether match_index and applied_index are known; if not, they are 0 */
     bool is_lag_known; /* likewise */
     uint64_t slot, node;
     uint64_t match_index, applied_index; /* the last log entry that the replica has stored, and that it has applied */

@@ -21,8 +21,8 @@ struct issuing {
     const struct confirmations *confirmations;
     struct node_cluster cluster;
     struct node_call *calls; /* in the arena; one for each of cluster.peers */
-    bool is_any_silent; /* in the last attempt, a node that is not leaving has not answered */
-    uint64_t pause_ms; /* before the next attempt */
+    bool is_any_silent;      /* in the last attempt, a node that is not leaving has not answered */
+    uint64_t pause_ms;       /* before the next attempt */
     uint64_t retry_until_ms; /* monotonic time after which the nodes are not asked again */
 };
 

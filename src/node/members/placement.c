@@ -3,7 +3,8 @@
  * replicas as an even spread needs:
  *
  *   1. A slot keeps the nodes that may still hold it.
- *   2. While one zone has at least two replicas of a slot more than another, one of them moves there.
+ *   2. A replica on a draining node moves to an active one. While one zone has at least two replicas of a slot more
+ *      than another, one of them moves there.
  *   3. Missing replicas go to the nodes with the fewest slots, to the zones with the fewest replicas first.
  *   4. While a node can give a slot to a node with at least two slots fewer, it does so. If zones forbid the direct
  *      move, a chain of moves is used: each node in between gets one slot and gives one away.
@@ -188,22 +189,23 @@ static void keep_allowed_holders(struct planner *planner, struct members_replica
             add_to_replica_set(planner, replica_set, old.ids[i]);
 }
 
-/* Step 2: moves replicas that share a zone to zones with fewer. It takes the replica with the heaviest burden
- * first, and stops at the first one that need not or cannot move. */
-static void spread_zones(struct planner *planner, struct members_replica_set *replica_set)
+/* Step 2: moves replicas off draining nodes, and those that share a zone to zones with fewer. It takes the replica with
+ * the heaviest burden first, and stops at the first one that need not or cannot move. */
+static void relieve_slot(struct planner *planner, struct members_replica_set *replica_set)
 {
     /* Each iteration moves one replica, and a slot has at most RAFT_MEMBERS_MAX replicas. */
-    for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && replica_set->count > 1; i++) {
+    for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && replica_set->count > 0; i++) {
         struct holder *from = find_best_to_remove(planner, replica_set);
         uint32_t in_old_zone = count_in_zone(planner, replica_set, from->zone, /* not_counted */ from->id);
-        if (in_old_zone == 0)
+        if (in_old_zone == 0 && !from->is_draining)
             return;
 
-        /* A better spread over zones is not worth a move to a node that is draining or down. */
+        /* Neither is worth a move to a node that is draining or down. */
         struct holder *to = find_best_to_add(planner, replica_set, /* replaced */ from->id);
         if (to == NULL || handicap_of(to) > 0)
             return;
-        if (count_in_zone(planner, replica_set, to->zone, /* not_counted */ from->id) >= in_old_zone)
+        if (!from->is_draining &&
+            count_in_zone(planner, replica_set, to->zone, /* not_counted */ from->id) >= in_old_zone)
             return;
 
         remove_from_replica_set(planner, replica_set, from->id);
@@ -411,7 +413,7 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
         struct members_replica_set *replica_set = &table->replica_sets[i];
         while (replica_set->count > planner.replicas_wanted)
             remove_from_replica_set(&planner, replica_set, find_best_to_remove(&planner, replica_set)->id);
-        spread_zones(&planner, replica_set);
+        relieve_slot(&planner, replica_set);
         while (replica_set->count < planner.replicas_wanted)
             add_to_replica_set(&planner, replica_set, find_best_to_add(&planner, replica_set, /* replaced */ 0)->id);
     }

@@ -104,7 +104,7 @@ struct membership {
     raft_index table_read_index; /* applied index of slot 0 when its table was read last */
     bool has_read_table;
     struct reads_gate table_gate;
-    struct raft_pos proposed; /* log position of the last table that this node proposed */
+    struct raft_pos proposed;  /* log position of the last table that this node proposed */
     uint64_t planned_revision; /* the last revision of the table in which a new plan would have moved no slot */
 
     bool is_removed;                                    /* this node was removed from the cluster */
@@ -246,8 +246,8 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
 
 /* ---- bootstrap.c ----------------------------------------------------------------------------- */
 /* The advice to a restored node that finds a cluster, with the name of a node of that cluster. */
-#define RESTORED_BESIDE_CLUSTER \
-    "node %.24s is in a cluster. To join that one, move the restored directory aside, and start empty. To replace " \
+#define RESTORED_BESIDE_CLUSTER                                                                                        \
+    "node %.24s is in a cluster. To join that one, move the restored directory aside, and start empty. To replace "    \
     "it, stop its nodes, and move their directories aside"
 /* Reads the stored cluster identity and first member table. Returns ERR_NOT_FOUND if the data directory is blank. */
 enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struct members *ret_first, struct why *why);

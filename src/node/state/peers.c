@@ -36,7 +36,8 @@ void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, s
     for (uint32_t i = 0; i < node->peers_count && len < size; i++) {
         const struct peer *peer = &node->peers[i];
         if (!peer_is_up(node, peer, now_ms))
-            len += (size_t)snprintf(ret_text + len, size - len, "%s%" PRIu64 "%s", len == 0 ? "" : ", ", peer->member.id, peer->has_new_directory ? " (has lost its data)" : "");
+            len += (size_t)snprintf(ret_text + len, size - len, "%s%" PRIu64 "%s", len == 0 ? "" : ", ",
+                                    peer->member.id, peer->has_new_directory ? " (has lost its data)" : "");
     }
 }
 

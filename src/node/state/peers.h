@@ -32,8 +32,8 @@ struct peer {
     uint64_t incarnation;
     uint32_t feature_level;
     char version[32], reported_zone[MEMBERS_ZONE_MAX_BYTES + 1]; /* reported_zone: the zone in its own configuration */
-    char refusal[256];   /* why a connection with the peer was refused; "": it was not */
-    uint64_t refused_ms; /* when that was */
+    char refusal[256];      /* why a connection with the peer was refused; "": it was not */
+    uint64_t refused_ms;    /* when that was */
     bool has_new_directory; /* this node has refused the peer, which it knows with another data directory */
 };
 

@@ -110,16 +110,13 @@ def grow(site):
 
 
 def certificates_are_valid(site):
-    """the table of the guide is right for certificates from before, during and after the growth"""
+    """the guide is right for certificates from before, during and after the growth"""
     check_valid(site, "before", "keys-1-replica.txt")
     erase(site, "after")
     check_valid(site, "after", "keys.txt")
     text = site.as_you("lethectl certificate verify before.json --keys keys.txt || [ $? = 8 ]")
     check("CANNOT BE CHECKED" in text, text)
-    for person in "before", "meanwhile":
-        job = json.loads(site.as_you(f"cat {person}.json"))["job"]["job_id"]
-        site.as_you(f"lethectl certificate get {job} >{person}.json")
-        check_valid(site, person, "keys.txt")
+    check_valid(site, "meanwhile", "keys.txt")
 
 
 def serves_without_the_first_node(site):

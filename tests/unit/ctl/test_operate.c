@@ -15,7 +15,7 @@
 #define SLOTS                                                                                                          \
     {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \
                        "\"replicas\":[{\"node\":1,\"role\":\"leader\",\"state\":\"replicate\",\"match_"                \
-                       "index\":90,\"applied_index\":90},{\"node\":2,\"role\":\"follower\",\"state\":"                 \
+                       "index\":90,\"applied_index\":90,\"lag_count\":0},{\"node\":2,\"role\":\"follower\",\"state\":" \
                        "\"delta\",\"lag_count\":80,"                                                                   \
                        "\"match_index\":10,\"applied_index\":10,\"checked\":\"ok\",\"transfer\":{"                     \
                        "\"bytes\":512,\"total_bytes\":2048,\"eta_ms\":12000}},"                                        \

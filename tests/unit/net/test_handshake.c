@@ -122,7 +122,7 @@ static const struct refusal refusals[] = {
     {NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY, "node 2 has the data directory of node 1", change_id},
     {NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY, "node 2 has a new data directory", change_to_empty},
     {NET_REFUSAL_SLOT_COUNT, ERR_WRONG_IDENTITY, "has 32 slots", change_slots},
-    {NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY, "is not a member", change_member},
+    {NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY, "'lethectl node add', or 'lethectl node replace'", change_member},
     {NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY, "'lethectl node replace 2 4@127.0.0.1:9'", change_to_new},
     {NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY, "new data directory", change_incarnation},
     {NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY, "is an old copy", change_boot},

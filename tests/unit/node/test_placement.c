@@ -145,8 +145,6 @@ START_TEST(replicas_are_in_different_zones)
 }
 END_TEST
 
-/* Zones with 3, 2 and 1 nodes, and eight slots with two replicas. The result must be 3, 3, 2; 3,
- * 3; 2 in any order. */
 /* Otherwise the leader of slot 0 would plan again and again. */
 START_TEST(a_plan_spans_the_zones_whenever_that_is_possible)
 {
@@ -171,6 +169,8 @@ START_TEST(a_plan_spans_the_zones_whenever_that_is_possible)
 }
 END_TEST
 
+/* Zones with 3, 2 and 1 nodes, and eight slots with two replicas. The result must be 3, 3, 2; 3,
+ * 3; 2 in any order. */
 START_TEST(slots_are_even_in_uneven_zones)
 {
     struct rng rng = rng_of(7);
@@ -229,6 +229,171 @@ START_TEST(random_changes_keep_the_placement_valid)
         }
         members_done(&table);
     }
+}
+END_TEST
+
+/* ---- what an operator expects, by brute force ---------------------------------------------------- */
+
+enum { IDS_MAX = 32 };
+
+/* Counts the pairs of replicas that share a zone, if the one on node `from` were on node `to`. */
+static uint32_t pairs_after_move(const struct members *table, const struct members_replica_set *replica_set,
+                                 node_id from, node_id to)
+{
+    const char *zones[RAFT_MEMBERS_MAX];
+    uint32_t ret = 0;
+    for (uint8_t i = 0; i < replica_set->count; i++) {
+        zones[i] = members_find(table, replica_set->ids[i] == from ? to : replica_set->ids[i])->zone;
+        for (uint8_t k = 0; k < i; k++)
+            ret += zones[i][0] != '\0' && strcmp(zones[i], zones[k]) == 0;
+    }
+    return ret;
+}
+
+/* Tries each move of a replica to an active node. It is allowed if no more replicas share a zone afterwards. No allowed
+ * move may spread a slot better, and no series of them may lead from a node to one with two slots fewer. */
+static void expect_no_better_placement(const struct members *table)
+{
+    bool reaches[IDS_MAX][IDS_MAX] = {{false}};
+    for (uint32_t slot = 0; slot < table->replica_sets_count; slot++) {
+        const struct members_replica_set *replica_set = &table->replica_sets[slot];
+        for (const node_id *from = replica_set->ids; from < replica_set->ids + replica_set->count; from++) {
+            for (const struct members_row *to = table->rows; to < table->rows + table->rows_count; to++) {
+                if (to->state != MEMBERS_ACTIVE || members_has(replica_set, to->id))
+                    continue;
+                uint32_t before = pairs_after_move(table, replica_set, *from, *from);
+                uint32_t after = pairs_after_move(table, replica_set, *from, to->id);
+                if (after < before || members_find(table, *from)->state != MEMBERS_ACTIVE)
+                    ck_abort_msg("slot %u should move from node %u to %u", slot, (unsigned)*from, (unsigned)to->id);
+                reaches[*from][to->id] |= after == before;
+            }
+        }
+    }
+
+    for (node_id via = 1; via <= table->rows_count; via++)
+        for (node_id from = 1; from <= table->rows_count; from++)
+            for (node_id to = 1; to <= table->rows_count; to++)
+                reaches[from][to] |= reaches[from][via] && reaches[via][to];
+
+    for (node_id from = 1; from <= table->rows_count; from++)
+        for (node_id to = 1; to <= table->rows_count; to++)
+            if (reaches[from][to] && load_of(table, from) >= load_of(table, to) + 2)
+                ck_abort_msg("node %u has %u slots, and could give one to node %u, which has %u", (unsigned)from,
+                             load_of(table, from), (unsigned)to, load_of(table, to));
+}
+
+/* Adds a node in one of `zones`, in which '-' stands for none. */
+static node_id add_node(struct members *table, struct rng *rng, const char *zones)
+{
+    struct members_row *row = members_insert(table, table->rows_count + 1);
+    char zone = zones[rng_below(rng, strlen(zones))];
+    row->state = MEMBERS_ACTIVE;
+    row->zone[0] = zone == '-' ? '\0' : zone;
+    return row->id;
+}
+
+/* Returns an active node. */
+static node_id draw_node(const struct members *table, struct rng *rng)
+{
+    for (;;) {
+        const struct members_row *row = &table->rows[rng_below(rng, table->rows_count)];
+        if (row->state == MEMBERS_ACTIVE)
+            return row->id;
+    }
+}
+
+/* Puts each slot on the one node that has restored it. */
+static void restore_in_parts(struct members *table, struct rng *rng, uint32_t parts_count)
+{
+    for (uint32_t part = 0; part < parts_count; part++) {
+        node_id id = draw_node(table, rng);
+        for (uint32_t slot = part; slot < table->replica_sets_count; slot += parts_count)
+            table->replica_sets[slot] = (struct members_replica_set){.count = 1, .ids = {id}};
+    }
+}
+
+static void change_at_random(struct members *table, struct rng *rng, const char *zones)
+{
+    node_id id = draw_node(table, rng);
+    uint32_t active_count = 0;
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        active_count += table->rows[i].state == MEMBERS_ACTIVE;
+
+    switch (rng_below(rng, 9)) {
+    case 0: /* a drain, or a removal */
+        if (active_count > 1)
+            members_find(table, id)->state = (uint8_t)rng_between(rng, MEMBERS_DRAINING, MEMBERS_LEAVING);
+        break;
+    case 1:
+        for (uint32_t i = 0; i < table->rows_count; i++)
+            if (table->rows[i].state == MEMBERS_DRAINING)
+                table->rows[i].state = MEMBERS_ACTIVE;
+        break;
+    case 2: /* a replacement under another name */
+        members_find(table, id)->state = MEMBERS_LEAVING;
+        (void)add_node(table, rng, zones);
+        break;
+    case 3: /* one under the same name */
+        members_find(table, id)->state = MEMBERS_LEAVING;
+        placement_substitute(table, id, add_node(table, rng, zones));
+        break;
+    case 4:
+        restore_in_parts(table, rng, rng_below(rng, 2) == 0 ? 1 : (uint32_t)rng_between(rng, 1, active_count));
+        break;
+    case 5:
+        table->replica_count = (uint8_t)rng_between(rng, 1, 7);
+        break;
+    default:
+        (void)add_node(table, rng, zones);
+    }
+}
+
+START_TEST(nodes_fill_evenly_however_they_came)
+{
+    static const char *const zone_lists[] = {"-", "abc", "ab", "aaabbc", "abcde", "aab--"};
+    struct rng rng = rng_of(1);
+    for (uint32_t run = 0; run < 600; run++) {
+        const char *zones = zone_lists[run % ARRAY_LEN(zone_lists)];
+        uint32_t slot_count = (uint32_t)rng_between(&rng, 1, 64);
+        struct members table = {.replica_count = 3};
+        for (uint64_t count = rng_between(&rng, 1, 6); count > 0; count--)
+            (void)add_node(&table, &rng, zones);
+
+        for (int step = 0; step < 16; step++) {
+            ck_assert(placement_plan(&table, slot_count));
+            expect_no_better_placement(&table);
+
+            /* Otherwise the leader of slot 0 would plan again and again. */
+            struct members again;
+            members_copy(&table, &again);
+            ck_assert(placement_plan(&again, slot_count));
+            ck_assert_uint_eq(moved(&table, &again), 0);
+            members_done(&again);
+
+            change_at_random(&table, &rng, zones);
+        }
+        members_done(&table);
+    }
+}
+END_TEST
+
+START_TEST(a_new_node_in_a_zone_gets_its_share_with_the_fewest_moves)
+{
+    struct members table = table_of(0, 3);
+    for (uint32_t i = 0; i < 9; i++) {
+        struct members before;
+        members_copy(&table, &before);
+        struct members_row *row = members_insert(&table, i + 1);
+        row->state = MEMBERS_ACTIVE;
+        row->zone[0] = "abc"[i % 3];
+        ck_assert(placement_plan(&table, SLOTS_MAX));
+
+        ck_assert_uint_eq(load_of(&table, i + 1), SLOTS_MAX / (i / 3 + 1));
+        if (i > 0)
+            ck_assert_uint_eq(moved(&before, &table), load_of(&table, i + 1));
+        members_done(&before);
+    }
+    members_done(&table);
 }
 END_TEST
 
@@ -321,6 +486,8 @@ Suite *suite_place(void)
     tcase_add_test(tcase, a_plan_spans_the_zones_whenever_that_is_possible);
     tcase_add_test(tcase, slots_are_even_in_uneven_zones);
     tcase_add_test(tcase, random_changes_keep_the_placement_valid);
+    tcase_add_test(tcase, nodes_fill_evenly_however_they_came);
+    tcase_add_test(tcase, a_new_node_in_a_zone_gets_its_share_with_the_fewest_moves);
     tcase_add_test(tcase, leaders_become_even);
     tcase_add_test(tcase, the_slot_that_has_moved_least_moves_first);
     tcase_add_test(tcase, leaders_move_within_bounds);
