@@ -1085,10 +1085,14 @@ static bool has_better_placement(struct node *node)
 {
     struct membership *membership = node->membership;
     const struct members *table = &membership->table;
-    if (membership->planned_revision == table->revision || members_may_move(table))
+    if (membership->planned_revision == table->revision || members_may_move(table) || !has_active_member(table))
         return false;
-    if (list_unreliable_nodes(node).count > 0 || !has_active_member(table))
-        return false;
+
+    /* Slots would move only to active nodes, so the others do not matter. */
+    struct placement_down unreliable = list_unreliable_nodes(node);
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        if (table->rows[i].state == MEMBERS_ACTIVE && placement_is_down(&unreliable, table->rows[i].id))
+            return false;
 
     struct members plan = {0};
     members_copy(table, &plan);

@@ -194,6 +194,28 @@ END_TEST
 
 /* A node with an empty data directory takes part in nothing. It accepts every data directory until it belongs to a
  * cluster; then all connections are made again. */
+START_TEST(an_empty_node_tells_an_unlisted_one_to_correct_the_list)
+{
+    static struct rig rig;
+    rig_init(&rig, 1);
+    rig.options.identity = (struct cluster_identity){0};
+    rig_start(&rig);
+    struct hello hello;
+    struct hello_reply reply;
+    struct raw raw;
+    raw_connect(&raw, net_port(rig.net));
+    raw_hello_fill(&hello, 2, 1);
+    raw_hello(&raw, &hello);
+    raw_reply(&raw, &reply);
+
+    char text[256];
+    snprintf(text, sizeof(text), "%.*s", (int)reply.text.len, (const char *)reply.text.data);
+    ck_assert_msg(strstr(text, "'cluster.members' of node 1 does not list node 2") != NULL, "'%s'", text);
+    raw_close(&raw);
+    rig_stop(&rig);
+}
+END_TEST
+
 START_TEST(an_empty_node_accepts_any_cluster)
 {
     static struct rig rig;
@@ -948,14 +970,14 @@ Suite *suite_handshake(void)
 {
     return UNIT_SUITE(
         "handshake", 60, two_nodes_connect, handshakes_are_refused_with_a_reason, a_removed_node_cannot_make_up_an_id,
-        an_empty_node_accepts_any_cluster, known_incarnation_and_boot_are_checked,
-        the_recorded_data_directory_replaces_the_one_that_was_met, an_accepted_peer_is_stored_before_the_reply,
-        a_peer_that_replies_is_stored_too, a_stored_nonce_is_checked, an_old_copy_with_more_starts_is_refused,
-        the_connecting_side_checks_the_reply, a_node_does_not_connect_to_itself, a_restarted_node_connects_again,
-        a_copied_data_directory_is_refused, removed_members_are_disconnected, a_newer_member_is_accepted,
-        a_stranger_has_a_place_only_while_it_is_connected, only_small_requests_of_a_stranger_are_read,
-        start_reports_invalid_options, a_probe_leaves_the_link_of_its_sender_alone, a_probe_finds_out_who_listens,
-        a_probe_of_a_silent_address_ends, a_peer_whose_name_fails_is_called_back,
-        a_peer_whose_old_address_is_taken_is_called_back, a_member_at_the_address_of_another_is_no_replacement,
-        a_successor_counts_only_at_the_address_of_a_member);
+        an_empty_node_tells_an_unlisted_one_to_correct_the_list, an_empty_node_accepts_any_cluster,
+        known_incarnation_and_boot_are_checked, the_recorded_data_directory_replaces_the_one_that_was_met,
+        an_accepted_peer_is_stored_before_the_reply, a_peer_that_replies_is_stored_too, a_stored_nonce_is_checked,
+        an_old_copy_with_more_starts_is_refused, the_connecting_side_checks_the_reply,
+        a_node_does_not_connect_to_itself, a_restarted_node_connects_again, a_copied_data_directory_is_refused,
+        removed_members_are_disconnected, a_newer_member_is_accepted, a_stranger_has_a_place_only_while_it_is_connected,
+        only_small_requests_of_a_stranger_are_read, start_reports_invalid_options,
+        a_probe_leaves_the_link_of_its_sender_alone, a_probe_finds_out_who_listens, a_probe_of_a_silent_address_ends,
+        a_peer_whose_name_fails_is_called_back, a_peer_whose_old_address_is_taken_is_called_back,
+        a_member_at_the_address_of_another_is_no_replacement, a_successor_counts_only_at_the_address_of_a_member);
 }
