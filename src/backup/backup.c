@@ -25,8 +25,7 @@ enum {
     BODY_MAX_BYTES = ZSTD_COMPRESSBOUND(BACKUP_ROWS_MAX_BYTES) / MARK_BYTES * (MARK_BYTES + 1) + MARK_BYTES,
     BEGIN_MAX_BYTES = 512, /* of a whole BEGIN frame */
     COMPRESSION_LEVEL = 1,
-    READ_BYTES = 128 * 1024,
-    SHORT_READ_BYTES = 2 * BEGIN_MAX_BYTES /* enough for an END frame and the next BEGIN frame */
+    READ_BYTES = 128 * 1024
 };
 #define TIME_MAX_MS UINT64_C(253402300799999) /* the end of the year 9999 */
 
@@ -191,7 +190,6 @@ struct backup_reader {
     struct backup_state state;
     bool is_in_slot;           /* a BEGIN frame has no END yet */
     bool may_skip_slots;       /* backup_skip_damage is looking for a BEGIN frame */
-    bool is_next_read_short;   /* backup_skip_rows has just moved the file to an END frame */
     uint64_t checksum;         /* of the last frame */
     struct buf input;          /* owned */
     size_t input_offset;       /* the input before this offset is accepted or skipped */
@@ -405,13 +403,8 @@ static enum err truncation_error(const struct backup_reader *reader, struct why 
 /* Appends the next bytes of the file to reader->input. *ret_is_end: the file has no more. */
 static enum err read_input(struct backup_reader *reader, int fd, bool *ret_is_end, struct why *why)
 {
-    /* After backup_skip_rows has jumped over the rows of a slot, those of the next slot are probably not needed
-     * either. So read only enough for the END frame and the next BEGIN frame. */
-    size_t wanted_bytes = reader->is_next_read_short ? SHORT_READ_BYTES : READ_BYTES;
-    reader->is_next_read_short = false;
-
-    ssize_t len = read(fd, extend_input(reader, wanted_bytes), wanted_bytes);
-    reader->input.len -= wanted_bytes - (size_t)MAX(len, 0); /* gives back the space that was not filled */
+    ssize_t len = read(fd, extend_input(reader, READ_BYTES), READ_BYTES);
+    reader->input.len -= READ_BYTES - (size_t)MAX(len, 0); /* gives back the space that was not filled */
     *ret_is_end = len == 0;
     return len >= 0 ? OK : why_set(why, ERR_IO, "cannot read: %s", strerror(errno));
 }
@@ -431,63 +424,6 @@ enum err backup_read(struct backup_reader *reader, int fd, struct backup_frame *
         if (err != OK)
             return err;
     }
-}
-
-/* Finds the END frame of a slot without reading the rows, by jumping from header to header. *offset is the position in
- * the file just after the slot's BEGIN frame.
- *
- * On success, *offset is the position of the END frame. *ret_checksum is the checksum of the preceding frame, which is
- * needed to verify the END frame. Returns false if the file ends first, or has anything but ROWS frames on the way. */
-static bool find_end_frame(int fd, off_t *offset, uint64_t *ret_checksum)
-{
-    /* Each read gets the checksum that ends one frame, and the header of the next. */
-    uint8_t bytes[CHECKSUM_BYTES + HEADER_BYTES];
-    while (pread(fd, bytes, sizeof(bytes), *offset - CHECKSUM_BYTES) == (ssize_t)sizeof(bytes)) {
-        struct reader in = reader_of(bytes_of(bytes, sizeof(bytes)));
-        *ret_checksum = reader_le64(&in);
-        bool has_mark = bytes_is_equal(reader_bytes(&in, MARK_BYTES), bytes_of_string(FRAME_MARK));
-        uint8_t kind = reader_u8(&in);
-        uint32_t body_len = reader_le32(&in);
-
-        if (!has_mark)
-            return false;
-        if (kind == BACKUP_END)
-            return true;
-        if (kind != BACKUP_ROWS || body_len > BODY_MAX_BYTES)
-            return false;
-        *offset += HEADER_BYTES + (off_t)body_len + CHECKSUM_BYTES;
-    }
-    return false;
-}
-
-void backup_skip_rows(struct backup_reader *reader, int fd)
-{
-    assert(reader->is_in_slot);
-    off_t file_offset = lseek(fd, 0, SEEK_CUR);
-    if (file_offset < 0)
-        return; /* a pipe cannot seek */
-
-    /* The reader reads ahead: its input has bytes after the BEGIN frame that it has not accepted yet. So the first ROWS
-     * frame begins that many bytes before the position of the file. */
-    size_t read_ahead_bytes = reader->input.len - reader->input_offset;
-    off_t rows_offset = file_offset - (off_t)read_ahead_bytes;
-
-    off_t end_frame_offset = rows_offset; /* find_end_frame moves it forward */
-    uint64_t checksum = 0;
-    if (!find_end_frame(fd, &end_frame_offset, &checksum))
-        return;
-
-    /* A jump saves nothing if all ROWS frames are among the bytes that were read ahead. */
-    if (end_frame_offset < file_offset)
-        return;
-    if (lseek(fd, end_frame_offset, SEEK_SET) != end_frame_offset)
-        return;
-
-    /* Continue at the END frame. Its checksum is seeded with that of the last frame that was skipped. */
-    backup_discard_input(reader);
-    reader->checksum = checksum;
-    reader->state.bytes += (uint64_t)(end_frame_offset - rows_offset);
-    reader->is_next_read_short = true;
 }
 
 /* Accepts a valid BEGIN frame, if the input continues with one, and returns whether it did. backup_skip_damage calls

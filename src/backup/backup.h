@@ -91,10 +91,6 @@ MUST_USE enum err backup_read(struct backup_reader *reader, int fd, struct backu
  * rows of that slot. If it finds none, it stops at the end of the file, and also returns OK.
  * Errors: ERR_IO */
 MUST_USE enum err backup_skip_damage(struct backup_reader *reader, int fd, struct why *why);
-/* Saves time when the caller does not need the rows of a slot. Call it after backup_read has returned the slot's BEGIN
- * frame. It seeks to the slot's END frame, so damage in the rows goes unnoticed. If it cannot seek there, it does
- * nothing, and backup_read returns the ROWS frames as usual. */
-void backup_skip_rows(struct backup_reader *reader, int fd);
 /* Decompresses a ROWS frame. *ret is valid until the next call. Errors: ERR_CORRUPT */
 MUST_USE enum err backup_rows(struct backup_reader *reader, const struct backup_frame *frame, struct bytes *ret,
                               struct why *why);

@@ -182,22 +182,6 @@ static enum err check_usable(int fd, struct why *why)
     return err;
 }
 
-/* Whether a source is the same file as fd, under this or another name. */
-static bool is_already_source(const struct restore_sources *sources, int fd)
-{
-    struct stat file, other;
-    if (fstat(fd, &file) != 0)
-        return false;
-
-    for (const struct restore_source *source = sources->items; source < sources->items + sources->count; source++) {
-        if (source->fd < 0 || fstat(source->fd, &other) != 0)
-            continue;
-        if (other.st_dev == file.st_dev && other.st_ino == file.st_ino)
-            return true;
-    }
-    return false;
-}
-
 /* Adds a backup file that was found in a folder to the sources. An unusable file is skipped with a warning if a newer
  * backup of the same kind (full or differential) was usable. Otherwise it is an error.
  *
@@ -213,7 +197,7 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
     enum err err = fd >= 0 ? check_usable(fd, &fault) : why_set(&fault, ERR_IO, "cannot read: %s", strerror(errno));
     *has_found_usable |= err == OK;
 
-    if (err == OK && !is_already_source(sources, fd)) {
+    if (err == OK) {
         char *name = alloc_string(path); /* found_path owns it, and marks the file as found in a folder */
         return add_source(sources, (struct restore_source){.name = name, .fd = fd, .found_path = name}, why);
     }
@@ -223,11 +207,10 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
 
     /* Without the newest backup, the restore would bring back outdated data, so the user must decide. An older unusable
      * backup needs only a warning. */
-    if (err != OK && !*has_found_usable)
+    if (!*has_found_usable)
         return why_set(why, err, "'%s': %s. It may be the newest backup. To restore without it, move it elsewhere",
                        path, fault.text);
-    if (err != OK)
-        warn_left_out(sources, path, fault.text);
+    warn_left_out(sources, path, fault.text);
     return OK;
 }
 

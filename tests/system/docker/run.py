@@ -554,7 +554,7 @@ def saves_and_restores(one):
         one.delete(1, CHANNELS[3], 20, 22)
         one.follow_readme("Backups", SAVED=saved)
         one.follow_readme(
-            "Steps 2 and 3", "Step 5", "Step 6", "Backups", SAVED=saved, FIRST="node2", SOURCES="/backups"
+            "Steps 2 and 3", "Step 5", "Step 6", "Backups", SAVED=saved, FIRST="node2", SOURCES="/backups/sources"
         )
     one.wait_ready(NODES)
     one.check_equal()
@@ -709,7 +709,9 @@ def waits_after_two_lost_volumes(one):
         one.follow_readme("A lost volume")
         check_waiting(one)
         with tempfile.TemporaryDirectory() as empty:
-            one.follow_readme("Steps 2 and 3", "Step 6", SAVED=empty, FIRST="node1", SOURCES="data")
+            script = re.sub(".* fetch .*", "", commands_of("Steps 2 and 3", "Step 6"))
+            os.chmod(empty, 0o755)
+            one.sh(f'cd "{os.path.dirname(COMPOSE_FILE)}"\n{script}', SAVED=empty, FIRST="node1", SOURCES="data")
         one.wait_ready(NODES)
     one.send_round(NODES, 60, 3)
     one.check_equal()

@@ -114,36 +114,6 @@ static bool has_text(struct buf *text, const char *part)
     return strstr(buf_string(text), part) != NULL;
 }
 
-/* The bytes that this process has read from files so far. */
-static uint64_t bytes_read(void)
-{
-    struct buf text = BUF_INIT;
-    ck_assert_ok(file_read("/proc/self/io", 4096, &text, why));
-    uint64_t ret = strtoull(buf_string(&text) + strlen("rchar: "), NULL, 10);
-    buf_done(&text);
-    return ret;
-}
-
-START_TEST(a_restore_from_a_folder_reads_only_what_it_needs)
-{
-    enum { FULLS = 4, DIFFERENTIALS = 4, FIRST_READS_BYTES = 512 << 10 };
-    char name[16];
-    begin();
-    for (int i = 0; i < FULLS + DIFFERENTIALS; i++) {
-        send_everywhere(LARGE_BYTES);
-        snprintf(name, sizeof(name), "%d.%s", i, i < FULLS ? "full" : "diff");
-        back_up(name);
-    }
-
-    uint64_t before = bytes_read();
-    expect_complete(FULLS + DIFFERENTIALS);
-    ck_assert_uint_lt(bytes_read() - before,
-                      size_of("3.full") + size_of("7.diff") + (FULLS + DIFFERENTIALS) * FIRST_READS_BYTES);
-    ck_assert_str_eq(buf_string(&result.warnings), "");
-    end();
-}
-END_TEST
-
 START_TEST(a_folder_may_have_a_month_of_backups_and_other_files)
 {
     enum { BACKUPS = 90 };
@@ -154,7 +124,6 @@ START_TEST(a_folder_may_have_a_month_of_backups_and_other_files)
         snprintf(name, sizeof(name), "%02d.%s", i, i % 3 == 0 ? "full" : "diff");
         back_up(name);
     }
-    ck_assert_int_eq(link(path_of("89.diff"), path_of("newest.diff")), 0);
     put_file("87.manifest", bytes_of_string("{}"));
     put_file(".90.full.part", bytes_of_string("LSNP"));
     put_file("newest.diff.7.tmp", bytes_of_string("LSNP"));
@@ -269,9 +238,8 @@ END_TEST
 
 Suite *suite_folder(void)
 {
-    return UNIT_SUITE("folder", 60, a_restore_from_a_folder_reads_only_what_it_needs,
-                      a_folder_may_have_a_month_of_backups_and_other_files, unusable_old_files_of_a_folder_get_warnings,
-                      an_unusable_newest_file_of_a_folder_is_an_error, a_cut_newest_file_of_a_folder_is_a_loss,
-                      an_older_file_of_a_folder_supplies_what_a_damaged_one_lacks,
-                      a_folder_with_two_clusters_is_refused);
+    return UNIT_SUITE(
+        "folder", 60, a_folder_may_have_a_month_of_backups_and_other_files, unusable_old_files_of_a_folder_get_warnings,
+        an_unusable_newest_file_of_a_folder_is_an_error, a_cut_newest_file_of_a_folder_is_a_loss,
+        an_older_file_of_a_folder_supplies_what_a_damaged_one_lacks, a_folder_with_two_clusters_is_refused);
 }
