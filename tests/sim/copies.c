@@ -21,7 +21,7 @@ static uint64_t staying_members(const struct members *table)
     return ret;
 }
 
-/* The certificate that the nodes of a cluster would give for a slot now, without its signatures. */
+/* The certificate that a node would collect from its members for a slot now, without its signatures. */
 struct signing {
     uint64_t signers;
     uint32_t voters;             /* the highest number that they state */
@@ -33,7 +33,7 @@ static struct signing signing_of(const struct machine *machine, slot_id slot)
     struct signing ret = {0};
     for (node_id id = 1; id <= machine->world->nodes; id++) {
         const struct node *node = world_node(machine->world, id);
-        if (!machine_is_live(&machine->world->machines[id]) ||
+        if (!machine_is_live(&machine->world->machines[id]) || node_find_peer(machine->node, id) == NULL ||
             !cluster_identity_is_same(node_identity(node), node_identity(machine->node)))
             continue;
         uint32_t voters = attest_count_voters(&node->groups[slot]);
