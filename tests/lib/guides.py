@@ -55,8 +55,9 @@ def places_of(block, nodes):
 
 
 def stop_at_failure(block):
-    """`set -e` ignores a failure before &&, so a line with && is followed by a check."""
-    return re.sub(r"(?m)^.* && .*\n", lambda line: line[0] + "[ $? = 0 ]\n", block)
+    """`set -e` ignores a failure before &&, so a command with && is followed by a check."""
+    commands = re.findall(r"(?:.*(?:&&|\\)\n)*.*\n?", block)
+    return "".join(one + "[ $? = 0 ]\n" * (" &&" in one and one.endswith("\n")) for one in commands)
 
 
 def in_terminal(words, meanwhile=lambda: None):

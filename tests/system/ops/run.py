@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests scripts/ops and scripts/cluster.sh with three nodes, and with a server that has scripted replies; then lethectl
-(ctl.py), the data of the demo (demo.py), and backups (backups.py). The
-arguments select tests by a part of their name."""
+(ctl.py), the data of the demo (demo.py), and the scripts for backups (backups.py, merge_exports.py). The arguments
+select tests by a part of their name."""
 import contextlib
 import http.server
 import json
@@ -34,7 +34,7 @@ from tests.lib import (
     wait_until,
 )
 
-from . import backups, ctl, demo
+from . import backups, ctl, demo, merge_exports
 from .script_cluster import SCRIPT, ScriptCluster
 
 OPS = os.path.join(ROOT, "scripts", "ops")
@@ -487,4 +487,5 @@ if __name__ == "__main__":
     runner = Runner(sys.argv[1:]).run_all(tests_in(globals()), ScriptCluster)
     runner.run_all(tests_in(vars(ctl), "ctl."), steady_cluster)
     runner.run_all(tests_in(vars(demo), "demo."), contextlib.nullcontext)
+    runner.run_all(tests_in(vars(merge_exports), "merge_exports."), contextlib.nullcontext)
     sys.exit(runner.run_all(tests_in(vars(backups), "backups."), contextlib.nullcontext).finish())

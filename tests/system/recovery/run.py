@@ -24,10 +24,11 @@ from tests.lib import BUILD, PATIENCE, Runner, Skip, check, equal, run, tests_in
 from tests.lib.guides import YOURS, commands_of, cron_command
 from tests.lib.preload import asan_options
 from tests.lib.s3 import s3_server
-from tests.system.year.machines import Site, localized
+from tests.system.year.machines import SLOTS, Site, localized
 
 LIBRARY = os.path.abspath(os.path.join(BUILD, "tools", "hosts.so"))  # resolves the names of the machines
 MISTAKE_TIME = "2030-01-31 14:20 UTC"  # as in wrong-delete.md
+START_NODES = "for node in db1 db2 db3; do ssh root@$node.example.org systemctl start lethed; done"
 RESTORE = "/ops/restore --from sources "
 
 
@@ -77,10 +78,10 @@ class Chat:
             self.erased += [messages.pop(seq)[1] for seq, (sender, _) in list(messages.items()) if sender == user]
 
     def stored(self):
-        """{room: [(sender, text)]}, as the cluster has them."""
+        """{room: [(sender, text)]}, as the cluster has them in the channels of type 2."""
         rooms = {}
         for line in map(json.loads, self.site.tool("lethectl", "export", "--all")[1].splitlines()):
-            if "payload" in line:
+            if "payload" in line and line["channel_type"] == 2:
                 rooms.setdefault(line["channel_id"], []).append((line["from_uid"], line["payload"]))
         return rooms
 
@@ -135,19 +136,15 @@ def found_in(folder, texts):
 
 @contextlib.contextmanager
 def new_chat():
-    if not all(map(shutil.which, ("jq", "curl", "openssl", "rclone", "age"))):
-        raise Skip("jq, curl, openssl, rclone or age is missing")
+    if not all(map(shutil.which, ("curl", "openssl", "rclone", "age"))):
+        raise Skip("curl, openssl, rclone or age is missing")
     with tempfile.TemporaryDirectory(prefix="lethe-recovery-") as folder:
         with contextlib.closing(Site(folder, lambda: None)) as site:
             site.nodes = site.machines[:3]
             site.follow("install.md")
             site.read_credentials()
             site.as_you("lethectl delete 2/room-1 --all --yes")
-            try:
-                yield Chat(site)
-            finally:
-                if os.path.exists(site.path("repair", "copy.pid")):
-                    run(["kill", site.text_of("repair", "copy.pid").strip()], may_fail=True)
+            yield Chat(site)
 
 
 def count_commands(blocks):
@@ -263,6 +260,27 @@ def test_restore_keeps_deletes_of_the_nodes():
         check_result(chat)
 
 
+def test_interrupted_move_to_another_file_system():
+    """the old data of the last node is complete in one place at any time"""
+    with new_chat() as chat:
+        site = chat.site
+        chat.send("team")
+        chat.erase("nobody")
+        chat.lose(site.nodes[1:])
+
+        # Links fail as they do between two file systems, and the first copy ends in the middle.
+        stand_in = pathlib.Path(site.stand_ins, "cp")
+        stand_in.write_text(
+            f'#!/bin/sh\n[ "$1" != -al ] || exit 1\n{shutil.which("cp")} "$@"\n'
+            f'[ -e "$0.failed" ] || {{ touch "$0.failed"; rm -r "$3/log"; exit 1; }}\n'
+        )
+        stand_in.chmod(0o755)
+        command = commands_of("restore.md", {"--from sources ": ""})[1].strip()
+        check("cannot move the data" in site.as_you(f"{command} || true"), "the move was not interrupted")
+        site.as_you(command)
+        equal(chat.stored(), chat.seen())
+
+
 def test_restore_over_an_empty_cluster():
     """All nodes have started empty, and formed a new cluster. It neither displaces the backups, nor is restored."""
     with new_chat() as chat:
@@ -279,8 +297,10 @@ def test_restore_over_an_empty_cluster():
             step(0)
         output = site.as_you(f"{commands_of('restore.md')[1].strip()} || echo refused")
         check("from another cluster" in output and "refused" in output, output)
-        site.as_you("rm -r sources")
-        site.follow("restore.md", {RESTORE: RESTORE + "--backups-only "})
+        site.as_you(f"rm -r sources; {START_NODES}; lethectl health --wait; lethectl backup --file empty.full")
+        output = site.as_you(f"{commands_of('restore.md')[3].splitlines()[1]} || echo refused")
+        check("no restore from" in output and "refused" in output, output)
+        site.follow("restore.md", {RESTORE: RESTORE + "--backups-only --again "})
         check_result(chat)
 
 
@@ -291,17 +311,23 @@ def make_mistake(chat, rooms):
     """A program empties the rooms, between deletes, edits and erasures that must stay. Afterwards chat.rooms has what
     the guide must bring back. Returns the replacements for the guide."""
     site = chat.site
-    for room in (*rooms, "sales"):
+    for room in (*rooms, "sales", "project"):
         for sender in ("bob", "ann", "bob", "bob", "dora", "bob"):
             chat.send(room, sender)
+    chat.edit(rooms[0], 4)
     chat.send("dm-ann", "ann")
+    site.as_you("lethectl hold set lifted --channel-prefix sales --reason court")
     site.follow("back-up.md", without="### S3")
     lost = {room: [3] for room in rooms}  # edited after the backup
     for room in rooms:
         chat.send(room)
     chat.run_cron()
+    chat.run_cron()
+    newest = sorted(pathlib.Path(site.path("backups")).glob("*.diff"))[-1]
+    newest.write_bytes(newest.read_bytes()[:-100])
 
-    for room in (*rooms, "sales"):
+    site.as_you("lethectl hold lift lifted --reason settled --yes")
+    for room in (*rooms, "sales", "project"):
         chat.delete(room, 1)
         chat.edit(room, 3)
     chat.erase("dora")
@@ -316,11 +342,18 @@ def make_mistake(chat, rooms):
         for seq in lost[room]:
             del chat.rooms[room][seq]
         chat.send(room)  # "Where is everything?"
-    chat.erase("ann", forget_channels=True, block=True)
-    chat.run_cron()
+    site.as_you("lethectl messages delete --channel-id project --forget-channels --reason cleanup --yes")
+    del chat.rooms["project"]
 
-    port = site.machines[-1].port
-    return {MISTAKE_TIME: began, '.operator != "cleanup"': '.reason != "cleanup"', ":5002": f":{port}"}
+    chat.erase("ann", forget_channels=True, block=True)
+    chat.send("dm-ann")
+    chat.run_cron()
+    return {
+        MISTAKE_TIME: began,
+        "--operator cleanup": "--reason cleanup",
+        "--hold reading": "--hold reading --accept-missing-slots",
+        ":5002": f":{site.machines[-1].port}",
+    }
 
 
 def test_wrong_delete_in_some_rooms():
@@ -337,35 +370,47 @@ def test_wrong_delete_in_some_rooms():
 
 
 def test_wrong_delete_in_much_of_the_cluster():
-    """the applications run until step 3"""
+    """the applications run until step 3; all that the mistake has not touched stays as it is"""
+
+    def export():
+        lines = site.tool("lethectl", "export", "--all")[1].splitlines()
+        lines = [re.sub(r'"message_id":"\d+",|,"import_position":.*?}', "", line) for line in lines]
+        return {line for line in lines if "_range" not in line}
+
     with new_chat() as chat, contextlib.ExitStack() as applications:
-        site = chat.site
+        site, rooms = chat.site, ["team", "it's-$odd"]
         applications.enter_context(chat.traffic("support", "random"))
-        replaced = make_mistake(chat, ["team", "it's-$odd"])
-        replaced["--from-uid ann "] = "--from-uid ann --forget-channels "
-        number = '{"id":9007199254740993}'  # jq 1.6 would round it
-        site.tool("lethectl", "send", "2/numbers", number, "--encoding", "json")
+        site.as_you(
+            """echo '{"payload":"old","timestamp":1460000000000}' | lethectl import - --channel 3/history
+            lethectl retention set small --channel-type 4 --max-messages 1 --yes"""
+        )
+        replaced = make_mistake(chat, rooms) | {"--cluster-slot-count 64": f"--cluster-slot-count {SLOTS}"}
+        site.as_you(
+            """lethectl edit 3/history 1 new
+            lethectl retention remove small && lethectl send 4/log one && lethectl send 4/log two
+            lethectl send 3/numbers '{"id":9007199254740993,"x":1.0}' --encoding json
+            lethectl hold set case --channel-prefix held --reason court && lethectl send 3/held evidence --ttl 1s"""
+        )
 
         with site.guide("wrong-delete.md", replaced, without="### A. Some rooms") as step:
             step(0)
+            step(1)
             applications.close()
-            for block in (1, 2, 3, 4):
-                step(block)
+            before = export()
+            step(2)
+            output = step(3)
+            check("6 of 12 wrongly deleted messages are back" in output and "4 more stay deleted" in output, output)
+            step(4)
         with site.guide("restore.md", {RESTORE: RESTORE + "--backups-only "}) as step:
             site.type_in(YOURS, "cd ~/orders && . ./lethe.env\n", os.path.join(site.home, "shell"))
             for block in (1, 2, 3):
                 step(block)
 
-        check(number in site.tool("lethectl", "export", "2/numbers")[1], "a payload has changed")
-        site.tool("lethectl", "delete", "2/numbers", "--all", "--yes")
-        page = chat.ask("GET", "/v1/channels/2/team/messages?start_seq=1")["messages"]
-        equal([message["message_seq"] for message in page[:3]], [4, 6, 7], "the seqs of the recovered messages")
-        reply = site.nodes[0].insist("POST", "/v1/channels/2/team/messages", {"payload": "x", "from_uid": "ann"})
-        equal(reply.status, 403, "a send of the blocked user")
-
-        chat.rooms["sales"][7] = chat.rooms["sales"].pop(3)  # it was edited
-        equal(found_in(chat.site.folder, chat.erased), [], "the erased texts in files")
-        check("dm-ann" not in site.tool("lethectl", "channel", "list")[1], "the forgotten room is back")
+        equal(before - export(), set(), "the messages and settings that have changed")
+        for room in rooms:
+            lines = map(json.loads, site.tool("lethectl", "export", f"2/{room}")[1].splitlines())
+            equal([line["message_seq"] for line in lines if "payload" in line], sorted(chat.rooms[room]), "the seqs")
+        equal(found_in(site.folder, chat.erased), [], "the erased texts in files")
         check_result(chat)
 
 

@@ -270,8 +270,8 @@ def read_an_old_backup(life):
 
 
 def wrong_delete(life):
-    """A room is cleared by mistake, and that is noticed hours later. The operator makes the copy of the guide.
-    tests/system/recovery also puts the messages back."""
+    """A room is cleared by mistake, and that is noticed hours later. The operator follows the guide up to the import,
+    which tests/system/recovery does too."""
     site, tenant = life.site, life.random.choice(life.tenants)
     room = tenant.archive  # nothing expires there
     file = room.messages[tenant.do_file(room)].file
@@ -303,22 +303,19 @@ def wrong_delete(life):
         life.clocks.step(HOUR)
         life.cron.run()
 
-    copy = f"localhost:{free_port()}"
     replaced = {
         "2030-01-31 14:20 UTC": began,
-        '.operator != "cleanup"': f'.delete_id != "{mistake}"',
-        "--from-uid ann": f"--from-uid {shlex.quote(leaver)}",
-        "localhost:5002": copy,
+        "--operator cleanup --since -2d -o ndjson": f"{room.channel} -o ndjson | grep '\"{mistake}\"'",
+        "echo ann": f"echo {shlex.quote(leaver)}",
+        "export 2/team": f"export {room.channel}",
+        "lethectl import merged.ndjson --channel 2/team-restored": "mkdir result && mv merged.ndjson result",
+        ":5002": f":{free_port()}",
     }
-    with site.guide("wrong-delete.md", replaced) as step:
-        try:
-            for number in (0, 1, 2):
-                step(number)
-            os.mkdir(site.path("repair", "room"))
-            site.tool("lethectl", "export", room.channel, "--file", "repair/room/export", "--server", copy)
-            returned = all_marks & set(marks_in(site.path("repair", "room")))
-        finally:
-            step(-1)
+    with site.guide("wrong-delete.md", replaced, without="### B. Much of the cluster") as step:
+        for number in range(4):
+            step(number)
+        returned = all_marks & set(marks_in(site.path("repair", "result")))
+        step(4)
 
-    equal(returned, wanted, "what the copy has")
+    equal(returned, wanted, "what the guide brings back")
     check(tenant.app("download", file), "the file of a message that has returned is gone")

@@ -1,0 +1,98 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests scripts/ops/merge-exports with made-up files. run.py runs these tests, and tests/system/recovery uses the
+script with real exports."""
+import itertools
+import json
+import os
+import pathlib
+import random
+import tempfile
+
+from tests.lib import ROOT, check, equal, run
+
+SCRIPT = os.path.join(ROOT, "scripts", "ops", "merge-exports")
+POSITION = {"timestamp": 5, "count": 1}
+MESSAGE = {"channel_type": 2, "channel_id": "a", "message_seq": 1, "from_uid": "bob", "payload": "x"}
+HOLE = {"channel_type": 2, "channel_id": "a", "deleted_range": {"start_seq": 1, "end_seq": 1}}
+
+
+def text_of(items):
+    return "".join(json.dumps(item, separators=(",", ":")) + "\n" for item in items)
+
+
+def merge(**texts):
+    """Each argument is the text of the file for one flag. Returns (exit code, standard output, standard error)."""
+    with tempfile.TemporaryDirectory() as folder:
+        words = [SCRIPT]
+        for name, text in texts.items():
+            pathlib.Path(folder, name).write_text(text, encoding="utf-8")
+            words += ["--" + name.replace("_", "-"), os.path.join(folder, name)]
+        return run(words, may_fail=True)
+
+
+def record_of(channel, start, end, **members):
+    span = {"start_seq": start, "end_seq": end}
+    record = {"delete_id": os.urandom(4).hex(), "erase": False, "deleted_count": 1, "ranges": [span], **span}
+    return {"channel_type": 2, "channel_id": channel, **record, **members}
+
+
+def export_of(channel, messages, last_seq):
+    """messages: {seq: (sender, version)}"""
+    items = []
+    for is_live, group in itertools.groupby(range(1, last_seq + 1), messages.__contains__):
+        seqs = list(group)
+        if not is_live:
+            items.append(HOLE | {"channel_id": channel, "deleted_range": {"start_seq": seqs[0], "end_seq": seqs[-1]}})
+        for seq in seqs if is_live else ():
+            sender, version = messages[seq]
+            items.append(MESSAGE | {"channel_id": channel, "message_seq": seq, "from_uid": sender, "version": version})
+    items[-1]["import_position"] = POSITION
+    return items
+
+
+def test_the_result_is_the_cluster_without_the_mistake():
+    """each channel has a random history, which a model also plays without its wrong deletes"""
+    choices, cluster, backup, log, mistake, wanted = random.Random(1), [], [], [], [], []
+    for channel in map(str, range(500)):
+        real = {seq: (choices.choice(("ann", "bob", "bob")), 1) for seq in range(1, 9)}
+        right, saved = dict(real), None
+        for step in range(6):
+            if step == 2:
+                saved = dict(real)
+            kind = choices.choice(("edit", "delete", "erase", "wrong", "wrong") if saved is not None else ("edit",))
+            start = choices.randint(1, 8)
+            end = choices.randint(start, 8)
+            if kind == "edit" and start in real:
+                log.append(record_of(channel, start, start, replaced_version=real[start][1]))
+                real[start] = right[start] = (real[start][0], real[start][1] + 1)
+            elif kind != "edit":
+                log.append(record_of(channel, start, end, erase=kind == "erase"))
+                mistake += [log[-1]] if kind != "delete" else []  # also the erasures, by a slip of the operator
+                for messages in (real,) if kind == "wrong" else (real, right):
+                    for seq in range(start, end + 1):
+                        messages.pop(seq, None)
+
+        returned = {seq: one for seq, one in right.items() if saved[seq] == one and one[0] != "ann"}
+        cluster += export_of(channel, real, 8)
+        backup += export_of(channel, saved, 8)
+        wanted += export_of(channel, returned | real, 8)
+
+    texts = {"cluster": cluster, "backup": backup, "delete_log": log, "mistake": mistake}
+    code, out, err = merge(erased_users="ann\r\n", **{name: text_of(items) for name, items in texts.items()})
+    equal(code, 0, err)
+    equal(list(map(json.loads, out.splitlines())), wanted)
+
+
+def test_bad_input_is_refused():
+    record = text_of([record_of("a", 1, 1)])
+    good = {"cluster": text_of([HOLE]), "backup": text_of([MESSAGE]), "delete_log": record, "mistake": record}
+    equal(merge(erased_users="", **good)[0], 0)
+    for wrong, error in (
+        ({"delete_log": ""}, "lacks the delete"),
+        ({"delete_log": record + record[:-5]}, "is cut"),
+        ({"cluster": good["cluster"][:-1]}, "is cut"),
+        ({"mistake": good["backup"]}, "wrong kind"),
+        ({"backup": ""}, "0 of 1"),
+    ):
+        code, _, err = merge(erased_users="", **good | wrong)
+        check(code == 1 and error in err, f"{wrong}: {code} {err}")
