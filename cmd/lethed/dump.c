@@ -22,6 +22,7 @@
 #include "store/jobs.h"
 #include "store/store.h"
 #include "text/jwrite.h"
+#include "wire/identity.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -354,18 +355,41 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     return write_line(dump, why);
 }
 
+/* Appends the cluster that the node is in, or "none". Appends nothing if that is unreadable. */
+static void put_cluster(struct dump *dump)
+{
+    struct store_value value;
+    struct cluster_identity cluster;
+    struct members founders = {0};
+    struct bytes row;
+    store_value_init(&value);
+
+    enum err err = store_get_slot_value(dump->store, /* snapshot */ NULL, 0, STORE_SLOT_CLUSTER, &value, &row);
+    if (err == ERR_NOT_FOUND)
+        jwrite_member_text(&dump->line, "cluster", "none");
+    else if (err == OK && cluster_identity_decode_row(row, &cluster, &founders, /* why */ NULL) == OK)
+        jwrite_member_text(&dump->line, "cluster", cluster_identity_text(&cluster).text);
+
+    members_done(&founders);
+    store_value_done(&value);
+}
+
+/* The line is flushed, so that a script that needs only this one does not wait for the digests. */
 static enum err dump_identity(struct dump *dump, struct why *why)
 {
     const struct store_identity *identity = store_identity(dump->store);
     struct buf *line = &dump->line;
     buf_printf(line, "{\"identity\":{\"format\":%u", identity->format);
     jwrite_member_bytes(line, "cluster_name", bytes_of_string(identity->cluster_id));
+    put_cluster(dump);
     put_u64(line, "node_id", identity->node_id);
     buf_printf(line, ",\"incarnation\":\"%016" PRIx64 "\"", identity->incarnation);
     put_u64(line, "boot", identity->boot);
     put_u64(line, "slot_count", identity->slot_count);
     buf_append_string(line, "}}");
-    return write_line(dump, why);
+
+    enum err err = write_line(dump, why);
+    return err == OK && fflush(stdout) != 0 ? why_set(why, ERR_IO, "cannot write to standard output") : err;
 }
 
 /* Opens the store in dir, and prints all lines. The caller frees the members of dump, also after an error. */

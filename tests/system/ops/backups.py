@@ -344,7 +344,9 @@ def test_failed_fetches():
         site.fetch("--before", "2029-12-31", error="has no full backup from before")
         with site.broken("rclone", "*cat*.full.age", 'real "$@" | head -c 100; exit 1'):
             site.fetch(error="cannot read")
-        site.run("fetch", site.sources, "--identity", site.identity, error="a folder that does not exist")
+        site.run("fetch", site.sources, "--identity", site.identity, "--before", "2031-01-01", error="a new folder")
+        site.run("fetch", site.place, "--identity", site.identity, error="is a place of backups")
+        site.run("fetch", site.sources, "--identity", site.identity)
 
         site.identity.unlink()
         run(["age-keygen", "-o", site.identity])

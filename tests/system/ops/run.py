@@ -143,7 +143,7 @@ def test_usage_errors_send_nothing():
                 "restore",
                 "restore --from",
                 "restore a a",
-                "restore --backups-only a",
+                "restore --cluster x a",
                 "restore --seq-margin 0 a",
                 "restore --aside /var/lib/lethe/old a",
             )

@@ -88,6 +88,14 @@ class Chat:
     def seen(self):
         return {room: [messages[seq] for seq in sorted(messages)] for room, messages in self.rooms.items() if messages}
 
+    def cluster_id(self):
+        return self.ask("GET", "/v1/cluster")["cluster_id"]
+
+    def refused(self, block, replaced=None):
+        """Returns the output of the first script in a block of restore.md, which must fail."""
+        command = re.search("/usr/share/.*", commands_of("restore.md", replaced)[block])[0]
+        return self.site.as_you(f"if {command}; then exit 1; fi")
+
     def run_cron(self):
         run([*self.site.shell_on(YOURS), "-c", localized(cron_command("back-up.md"))], 240)
 
@@ -230,77 +238,77 @@ def test_restore_from_the_last_node():
         check_result(chat)
 
 
-def test_restore_keeps_deletes_of_the_nodes():
-    """No backup knows the last delete, but a node does. The restore is given up once, and repeated in parts."""
+def test_restore_again_with_a_node_that_returns():
+    """No backup knows the last delete, but a node does, whose disk returns late. The second attempt is in parts."""
     with new_chat() as chat:
-        site = chat.site
+        site, late = chat.site, chat.site.nodes[2]
         for room in ("team", "sales", "support") * 2:
             chat.send(room)
         site.follow("back-up.md", without="### S3")
         chat.delete("team", 1)
         chat.erase("nobody")  # ends when all nodes have the delete
-        chat.lose(site.nodes[:2])
+        old_id = chat.cluster_id()
+        late.crash()
+        shutil.copytree(late.data_dir, site.path("disk"))
+        chat.lose(site.nodes)
 
         with site.guide("restore.md") as step:
             step(0)
             step(1)
         given_up_seq = chat.send("team")
         del chat.rooms["team"][given_up_seq]
-        output = site.as_you(f"{commands_of('restore.md')[1].strip()} || echo refused")
-        check("add --again" in output and "refused" in output, output)
-        output = site.as_you(f"{commands_of('restore.md')[3].splitlines()[1]} || echo refused")
-        check("no full backup yet" in output and "refused" in output, output)
+        check("no full backup yet" in chat.refused(3), "the old data is erased without a backup")
 
-        with site.guide("restore.md", {RESTORE: RESTORE + "--again --parts "}) as step:
-            site.type_in(YOURS, "cd ~/orders && . ./lethe.env\n", os.path.join(site.home, "shell"))
-            check("This is part 3/3" in step(1), "the restore is not in parts")
-            step(2)
-            step(3)
+        late.crash()
+        shutil.rmtree(late.data_dir)
+        shutil.move(site.path("disk"), late.data_dir)
+        check("several clusters" in chat.refused(1), "the script chooses a cluster")
+        site.follow("restore.md", {RESTORE: f"{RESTORE}--cluster {old_id} --parts "})
         check(chat.send("team") > given_up_seq, "a seq of the first attempt is used again")
         check_result(chat)
 
 
 def test_interrupted_move_to_another_file_system():
-    """the old data of the last node is complete in one place at any time"""
+    """the data of the last node is complete in one place at any time"""
     with new_chat() as chat:
-        site = chat.site
+        site, without_backups = chat.site, {"--from sources ": ""}
         chat.send("team")
         chat.erase("nobody")
         chat.lose(site.nodes[1:])
 
-        # Links fail as they do between two file systems, and the first copy ends in the middle.
-        stand_in = pathlib.Path(site.stand_ins, "cp")
-        stand_in.write_text(
-            f'#!/bin/sh\n[ "$1" != -al ] || exit 1\n{shutil.which("cp")} "$@"\n'
-            f'[ -e "$0.failed" ] || {{ touch "$0.failed"; rm -r "$3/log"; exit 1; }}\n'
-        )
-        stand_in.chmod(0o755)
-        command = commands_of("restore.md", {"--from sources ": ""})[1].strip()
-        check("cannot move the data" in site.as_you(f"{command} || true"), "the move was not interrupted")
-        site.as_you(command)
+        # Links fail as they do between two file systems. Then each command of the move fails in turn.
+        real_cp = shutil.which("cp")
+        for program, script in (
+            ("cp", f'[ "$1" != -al ] && {real_cp} "$@" && rm -r "$3/log"; exit 1'),
+            ("sync", "exit 1"),
+            ("mv", f'[ "$1" != -T ] && {shutil.which("mv")} "$@"'),
+        ):
+            stand_in = pathlib.Path(site.stand_ins, program)
+            stand_in.write_text(f"#!/bin/sh\n{script}\n")
+            stand_in.chmod(0o755)
+            check("cannot move the data" in chat.refused(1, without_backups), f"a failure of {program} is ignored")
+            stand_in.unlink()
+        site.as_you(commands_of("restore.md", without_backups)[1])
         equal(chat.stored(), chat.seen())
 
 
 def test_restore_over_an_empty_cluster():
-    """All nodes have started empty, and formed a new cluster. It neither displaces the backups, nor is restored."""
+    """All nodes have started empty, and formed a new cluster. It displaces no backup or old data, and is not restored."""
     with new_chat() as chat:
         site = chat.site
         chat.send("team")
         site.follow("back-up.md", without="### S3")
+        old_id = chat.cluster_id()
         chat.lose(site.nodes)
-        for node in site.nodes:
-            node.turn_on()
-        site.as_you("lethectl health --wait")
+        site.as_you(f"{START_NODES}; lethectl health --wait")
         check("restore it" in site.as_you(f"{cron_command('back-up.md')} || true"), "the schedule does not refuse")
 
-        with site.guide("restore.md") as step:
-            step(0)
-        output = site.as_you(f"{commands_of('restore.md')[1].strip()} || echo refused")
-        check("from another cluster" in output and "refused" in output, output)
-        site.as_you(f"rm -r sources; {START_NODES}; lethectl health --wait; lethectl backup --file empty.full")
-        output = site.as_you(f"{commands_of('restore.md')[3].splitlines()[1]} || echo refused")
-        check("no restore from" in output and "refused" in output, output)
-        site.follow("restore.md", {RESTORE: RESTORE + "--backups-only --again "})
+        site.as_you(commands_of("restore.md")[0])
+        check("from another cluster" in chat.refused(1), "the clusters are mixed")
+        check("is of the cluster" in chat.refused(1, {RESTORE: f"{RESTORE}--cluster {'0' * 16} "}), "any id is taken")
+        site.as_you(f"{START_NODES}; lethectl health --wait; lethectl backup --file empty.full")
+        check("no restore from" in chat.refused(3), "the old data is erased beside an empty cluster")
+        site.follow("restore.md", {RESTORE: f"{RESTORE}--cluster {old_id} "})
         check_result(chat)
 
 
@@ -351,6 +359,7 @@ def make_mistake(chat, rooms):
     return {
         MISTAKE_TIME: began,
         "--operator cleanup": "--reason cleanup",
+        "lethectl delete-log list --inc": "echo ann >erased.txt\nlethectl delete-log list --inc",
         "--hold reading": "--hold reading --accept-missing-slots",
         ":5002": f":{site.machines[-1].port}",
     }
@@ -401,7 +410,8 @@ def test_wrong_delete_in_much_of_the_cluster():
             output = step(3)
             check("6 of 12 wrongly deleted messages are back" in output and "4 more stay deleted" in output, output)
             step(4)
-        with site.guide("restore.md", {RESTORE: RESTORE + "--backups-only "}) as step:
+        new_id = re.search(r"cluster 'orders' \((\w+)\)", output)[1]
+        with site.guide("restore.md", {RESTORE: f"{RESTORE}--cluster {new_id} "}) as step:
             site.type_in(YOURS, "cd ~/orders && . ./lethe.env\n", os.path.join(site.home, "shell"))
             for block in (1, 2, 3):
                 step(block)

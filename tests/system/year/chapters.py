@@ -306,7 +306,7 @@ def wrong_delete(life):
     replaced = {
         "2030-01-31 14:20 UTC": began,
         "--operator cleanup --since -2d -o ndjson": f"{room.channel} -o ndjson | grep '\"{mistake}\"'",
-        "echo ann": f"echo {shlex.quote(leaver)}",
+        "lethectl delete-log list --inc": f"echo {shlex.quote(leaver)} >erased.txt\nlethectl delete-log list --inc",
         "export 2/team": f"export {room.channel}",
         "lethectl import merged.ndjson --channel 2/team-restored": "mkdir result && mv merged.ndjson result",
         ":5002": f":{free_port()}",
