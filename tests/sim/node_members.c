@@ -227,7 +227,7 @@ bool has_late_placement(struct world *world, struct why *why)
             return why_set(why, ERR_BUSY, "I122: too few nodes sign for slot %u", slot) != OK;
         if (is_misreported(world, table, slot))
             return why_set(why, ERR_BUSY, "I123: a node does not learn the voters of slot %u", slot) != OK;
-        if (table->operation.state != MEMBERS_OPERATION_CANCELLED && should_move(table, &table->replica_sets[slot]))
+        if (should_move(table, &table->replica_sets[slot]))
             return why_set(why, ERR_BUSY, "I117: slot %u does not move to an emptier node", slot) != OK;
     }
     return false;

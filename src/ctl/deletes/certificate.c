@@ -101,8 +101,11 @@ int ctl_run_key_list(struct ctl *ctl)
         json_decref(root);
     }
 
-    /* The list lacks the key of each node that has not answered. If there are any, name them and fail. */
-    if (code == CTL_OK)
+    /* The list lacks the key of each node that has not answered. That matters unless the node is leaving anyway. */
+    bool lacks_key = false;
+    JTREE_EACH (node, json_object_get(cluster, "nodes"))
+        lacks_key |= !jtree_get_bool(node, "leaving", false) && !json_is_object(json_object_get(node, "report"));
+    if (code == CTL_OK && lacks_key)
         code = ctl_report_unreachable(cluster);
     json_decref(cluster);
     return code;

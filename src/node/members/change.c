@@ -886,17 +886,6 @@ void member_change_applied(struct node *node, struct node_call *call, const stru
         waiter_finish(node, call, ERR_CONFLICT, "another change was made first: look at the nodes and retry");
 }
 
-/* Returns how many voters are up in the slot that has the fewest. */
-static uint32_t count_fewest_voters_up(const struct node *node)
-{
-    uint32_t ret = RAFT_MEMBERS_MAX;
-    for (slot_id slot = 0; slot < node->groups_count; slot++) {
-        struct members_replica_set voters = members_voters(&node->groups[slot]);
-        ret = MIN(ret, count_up(node, &voters));
-    }
-    return ret;
-}
-
 void member_placement(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -908,12 +897,21 @@ void member_placement(struct group *group, struct node_call *call)
     /* placement_encode takes an old and a new table, to list the moves between them. Nothing is being changed here,
      * so it gets the current table twice, and then encodes only that table and the progress. */
     const struct members *table = &node->membership->table;
-    const struct placement_progress progress = {.slots = node->groups_count,
-                                                .settled = announce_count_settled(node),
-                                                .moves_settled = announce_count_settled_moves(node),
-                                                .replicas_up = count_fewest_voters_up(node),
-                                                .down = list_down_nodes(node)};
+    struct members present = {0};
+    struct placement_progress progress = {.slots = node->groups_count,
+                                          .settled = announce_count_settled(node),
+                                          .moves_settled = announce_count_settled_moves(node),
+                                          .replicas_up = RAFT_MEMBERS_MAX,
+                                          .down = list_down_nodes(node),
+                                          .present = &present};
+    members_copy(table, &present);
+    for (slot_id slot = 0; slot < present.replica_sets_count; slot++) {
+        present.replica_sets[slot] = members_voters(&node->groups[slot]);
+        progress.replicas_up = MIN(progress.replicas_up, count_up(node, &present.replica_sets[slot]));
+    }
+
     call->answer = placement_encode(table, table, &progress);
+    members_done(&present);
     waiter_finish(node, call, OK, NULL);
 }
 
@@ -1079,20 +1077,24 @@ static bool watch_zones(struct node *node)
 }
 
 /* Whether a new plan would move slots. That happens after a change that was not planned with all nodes and their zones:
- * a node has got another zone, or was unreliable when the number of replicas changed. A placement to which an operator
- * has returned by a cancel is left alone. */
+ * a node has got another zone, or was unreliable when the number of replicas changed. The plan waits until no active
+ * node has restarted for a while, so that it does not follow each step of a rolling restart that changes zones. */
 static bool has_better_placement(struct node *node)
 {
+    enum { STEADY_MS = 60000 };
     struct membership *membership = node->membership;
     const struct members *table = &membership->table;
-    if (membership->planned_revision == table->revision || members_may_move(table) || !has_active_member(table))
+    if (membership->planned_revision == table->revision || !has_active_member(table) ||
+        announce_count_settled(node) != node->groups_count)
         return false;
 
     /* Slots would move only to active nodes, so the others do not matter. */
     struct placement_down unreliable = list_unreliable_nodes(node);
-    for (uint32_t i = 0; i < table->rows_count; i++)
-        if (table->rows[i].state == MEMBERS_ACTIVE && placement_is_down(&unreliable, table->rows[i].id))
+    for (const struct peer *peer = node->peers; peer < node->peers + node->peers_count; peer++) {
+        bool is_recent = peer->member.id != node->options.id && node->now_ms < peer->up_ms + STEADY_MS;
+        if (peer->state == MEMBERS_ACTIVE && (is_recent || placement_is_down(&unreliable, peer->member.id)))
             return false;
+    }
 
     struct members plan = {0};
     members_copy(table, &plan);

@@ -39,6 +39,7 @@ struct placement_progress {
     uint32_t slots, settled, moves_settled;
     uint32_t replicas_up; /* the voters that are up now, in the slot that has the fewest */
     struct placement_down down;
+    const struct members *present; /* borrowed; its replica sets are the present voters. NULL: those of `from` */
 };
 /* Encodes the moves that lead from the member table `from` to the table `to`, for node_placement_decode. If they are
  * the same table, encodes the progress of the last operation instead. `progress` is required in both cases: it has the

@@ -148,7 +148,7 @@ static struct node_placement *placement_of(const struct members *from, const str
     ret->replicas_up = from == to ? (uint8_t)progress->replicas_up : count_fewest_up(to, &progress->down);
     ret->feature_level = to->feature_level;
     ret->slots = progress->slots;
-    add_nodes(ret, from, to);
+    add_nodes(ret, progress->present != NULL ? progress->present : from, to);
     add_moves(ret, from, to);
 
     /* Count the settled slots. No slot has moved yet if the change is only planned (from != to), or if the table has

@@ -34,6 +34,8 @@ def counts_only_the_parts(cluster):
         status = served(node, "GET", "/v1/cluster")
         expect(status["copies"] == {"up_count": 1, "wanted_count": 3}, f"planned copies count: {status}")
         expect([peer["slot_count"] for peer in status["nodes"]] == [1, 1, 1], f"planned slots count: {status}")
+    placed = served(first, "GET", "/v1/admin/placement")["nodes"]
+    expect([(one["old_slot_count"], one["new_slot_count"]) for one in placed] == [(1, 3)] * 3, placed)
     text = ctl(first, "placement", "show")
     expect("3 slots to move" in text and "only 1 up" in text, text)
 

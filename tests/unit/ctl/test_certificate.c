@@ -40,6 +40,12 @@ START_TEST(keys_are_those_that_nodes_report)
     ck_assert(probe_said(&probe, "CLUSTER           REPLICAS  NODE  KEY  "));
     ck_assert(probe_said(&probe, "  NAME\n" CLUSTER "  2         1     " KEY "  db1\n"));
     ck_assert(probe_told(&probe, "node 2 is left out: no answer"));
+
+    /* A node that has just been replaced can still be in the member table of the node that is asked. */
+    struct probe replaced = {.rows = {{"GET /v1/cluster", "{\"cluster_id\":\"" CLUSTER "\",\"replica_count\":3,"
+                                                          "\"nodes\":[{\"id\":2,\"leaving\":true}],"
+                                                          "\"unreachable\":[{\"node\":2,\"detail\":\"no answer\"}]}"}}};
+    ck_assert_int_eq(PROBE(&replaced, "key", "list"), CTL_OK);
 }
 END_TEST
 
