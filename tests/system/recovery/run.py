@@ -293,7 +293,7 @@ def test_interrupted_move_to_another_file_system():
 
 
 def test_restore_over_an_empty_cluster():
-    """All nodes have started empty, and formed a new cluster. It displaces no backup or old data, and is not restored."""
+    """All nodes have started empty, and formed a cluster. It displaces no backup or old data, and is not restored."""
     with new_chat() as chat:
         site = chat.site
         chat.send("team")
