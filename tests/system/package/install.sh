@@ -40,7 +40,8 @@ has_all() {
         share/man/man8/lethed.8 share/bash-completion/completions/lethectl share/zsh/site-functions/_lethectl \
         share/fish/vendor_completions.d/lethectl.fish share/lethe/lethe.yaml share/lethe/lethe.rules.yml \
         share/lethe/prometheus.yml share/lethe/lethe.json share/lethe/ops/rolling-restart share/lethe/ops/lib.sh \
-        share/lethe/ops/backup share/lethe/ops/restore share/lethe/convert-export share/lethe/make-certs \
+        share/lethe/ops/backup share/lethe/ops/restore share/lethe/ops/merge-exports \
+        share/lethe/convert-export share/lethe/make-certs \
         share/doc/lethe/README.md share/doc/lethe/docs/guides/install.md share/doc/lethe/api/openapi.yaml \
         share/doc/lethe/LICENSE lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf; do
         [ -s "$root/opt/lethe/$file" ] || { echo "no $file" && return 1; }
@@ -106,8 +107,8 @@ pages_name_installed_files() {
 
 # The PATH of cron has neither /usr/local/bin nor the bin of another prefix. No server listens, so the backup fails.
 backup_finds_lethectl() {
-    env -i PATH=/usr/bin:/bin BACKUP_PLACE="$temp" "$root/opt/lethe/share/lethe/ops/backup" save --server 127.0.0.1:1 --timeout 1s 2>&1 |
-        tee /dev/stderr | grep -q '^lethectl: '
+    env -i PATH=/usr/bin:/bin BACKUP_PLACE="$temp" "$root/opt/lethe/share/lethe/ops/backup" save \
+        --server 127.0.0.1:1 --timeout 1s 2>&1 | tee /dev/stderr | grep -q '^lethectl: '
 }
 
 # lintian refuses a script whose interpreter the package does not name.
