@@ -233,7 +233,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Disk writes on {{ $labels.instance }} are slow: the 99th percentile is {{ $value | humanizeDuration }}"
-          description: "Client writes wait for the disks of a majority. The other nodes are not much faster, or this one would be degraded."
+          description: "Client writes wait for the disks of a majority. The node is not degraded, so the other nodes are not much faster, or it writes much."
           runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethefsyncslow
       - alert: LetheWritesStall
         expr: >

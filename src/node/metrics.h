@@ -30,6 +30,8 @@
       "Raft packets not sent to other nodes: a connection was down, a queue was full, or entries could not be read.") \
     X(leader_changes_total, "leader_changes_total", "Leader changes seen by this node.") \
     X(catchup_failed_total, "catchup_failed_total", "Catch-ups that this node started as leader and that failed.") \
+    X(client_received_bytes, "http_received_bytes_total", "Received bytes of request bodies.") \
+    X(client_sent_bytes, "http_sent_bytes_total", "Sent bytes of reply bodies.") \
     X(catchup_sent_bytes_total, "catchup_sent_bytes_total", "Bytes sent in catch-ups.") \
     X(catchup_received_bytes_total, "catchup_received_bytes_total", "Bytes received in catch-ups.") \
     X(refused_chunks_total, "refused_chunks_total", "Pieces of catch-up data that were refused.") \

@@ -423,7 +423,7 @@ struct node_peer {
 
 enum { NODE_IDENTITY_SIZE = 17, NODE_REMOVED_MAX = 1024 };
 
-/* Why a node is degraded (health/verdict.c). */
+/* Why a node is degraded, or only slower than the others (health/verdict.c). */
 enum node_cause {
     NODE_WELL,
     NODE_FAR, /* its pings are slow, but have never been faster, and it has a zone. That is no fault */
@@ -447,6 +447,8 @@ struct node_verdict {
 
 /* Returns whether clients should ask other nodes: this one is slow, and the others can do without it. Takes no lock. */
 bool node_is_avoided(const struct node *node);
+/* Counts the bytes of bodies to and from clients, for the metrics and as work of this node. Takes no lock. */
+void node_count_traffic(struct node *node, uint64_t sent_bytes, uint64_t received_bytes);
 
 /* The replicas of this node are up to date if it is not joining, and no slot is behind. */
 struct node_readiness {

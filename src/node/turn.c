@@ -88,6 +88,11 @@ void node_update_clock(struct node *node)
         raft_slept(node->groups[i].raft, skipped_ticks);
 }
 
+static uint64_t next_tick_ms(const struct node *node)
+{
+    return node->driver->last_tick_ms + node->options.tick_ms;
+}
+
 /* Runs the ticks that are due, and the work that is done at each tick or once a second. */
 static void run_due_ticks(struct node *node)
 {
@@ -101,7 +106,6 @@ static void run_due_ticks(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++)
         node->backlog_bytes += raft_backlog_bytes(node->groups[i].raft);
 
-    health_tick(node);
     disk_watch(node);
     flush_tick(node);
     calls_tick(node);
@@ -140,6 +144,7 @@ void node_turn(struct node *node)
         return;
 
     node_update_clock(node);
+    health_note_turn(node, next_tick_ms(node));
     peers_turn(node);
 
     /* Any thread that reads the store may have met a disk failure. */
@@ -209,9 +214,9 @@ uint64_t node_next_deadline_ms(const struct node *node)
     if (!list_is_empty(&node->dirty) && !disk_batch_is_full(node))
         return 0;
 
-    /* Otherwise wait for the earliest of: the next tick, the time to send a commit index to followers, and the timeout
-     * of a call. */
-    uint64_t next_ms = node->driver->last_tick_ms + node->options.tick_ms;
+    /* Otherwise wait for the earliest of: the next tick, the next look for a pause, the time to send a commit index to
+     * followers, and the timeout of a call. */
+    uint64_t next_ms = health_next_turn_ms(node, next_tick_ms(node));
     uint64_t commits_ms = ready_next_report_ms(node);
     next_ms = MIN(commits_ms, next_ms);
     uint64_t call_ms = calls_next_deadline_ms(node);

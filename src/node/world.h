@@ -84,6 +84,9 @@ struct node_world {
      * Thread: loop */
     void (*set_identity)(void *arg, const struct cluster_identity *identity);
 
+    /* Returns the CPU time that the process has used, and the bytes that it has made disks read or write. Thread: loop */
+    void (*get_usage)(void *arg, uint64_t *ret_cpu_us, uint64_t *ret_disk_bytes);
+
     /* Returns counters of all connections. Thread: any */
     void (*link_stats)(void *arg, struct node_link_stats *ret);
 

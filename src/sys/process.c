@@ -111,17 +111,24 @@ static void read_fds(struct process_metrics *ret)
     ret->open_fds = count > 0 ? count - 1 : 0; /* without the descriptor that reads the directory */
 }
 
-void process_get_metrics(struct process_metrics *ret)
+void process_get_usage(uint64_t *ret_cpu_us, uint64_t *ret_disk_bytes)
 {
     struct rusage usage;
+    int failed = getrusage(RUSAGE_SELF, &usage);
+    assert(failed == 0);
+    *ret_cpu_us = (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * 1000000 +
+                  (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
+    *ret_disk_bytes = (uint64_t)(usage.ru_inblock + usage.ru_oublock) * 512;
+}
+
+void process_get_metrics(struct process_metrics *ret)
+{
+    uint64_t disk_bytes;
     *ret = (struct process_metrics){0};
     read_memory(ret);
     read_threads_and_start(ret);
     read_fds(ret);
-
-    if (getrusage(RUSAGE_SELF, &usage) == 0)
-        ret->cpu_us = (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * 1000000 +
-                      (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
+    process_get_usage(&ret->cpu_us, &disk_bytes);
 }
 
 enum limit_word { FIRST_WORD, SECOND_WORD };

@@ -18,6 +18,8 @@ struct process_metrics {
 
 /* Values that cannot be read are 0, and so is max_fds without a limit. */
 void process_get_metrics(struct process_metrics *ret);
+/* Returns only the CPU time, and the bytes that the process has made disks read or write. It opens no file. */
+void process_get_usage(uint64_t *ret_cpu_us, uint64_t *ret_disk_bytes);
 
 struct process_limits {
     uint64_t memory_bytes;

@@ -112,6 +112,10 @@ static void put_health(struct buf *body, const struct frame_health *health)
     buf_put_le16(body, health->reads_ms);
     buf_put_le16(body, health->waited_ms);
     buf_put_le16(body, health->pauses_ms);
+    for (size_t kind = 0; kind < FRAME_WORK_KINDS; kind++) {
+        buf_put_le16(body, health->work[kind].at_least);
+        buf_put_le16(body, health->work[kind].at_most);
+    }
     buf_put_u8(body, health->links_count);
     for (uint8_t i = 0; i < health->links_count; i++) {
         buf_put_le16(body, health->links[i].to);
@@ -131,6 +135,10 @@ static bool read_health(struct reader *reader, struct frame_health *ret)
     ret->reads_ms = reader_le16(reader);
     ret->waited_ms = reader_le16(reader);
     ret->pauses_ms = reader_le16(reader);
+    for (size_t kind = 0; kind < FRAME_WORK_KINDS; kind++) {
+        ret->work[kind].at_least = reader_le16(reader);
+        ret->work[kind].at_most = reader_le16(reader);
+    }
     ret->links_count = reader_u8(reader);
     if (ret->links_count > FRAME_LINKS_MAX)
         return false;

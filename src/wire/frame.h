@@ -52,6 +52,14 @@ struct frame_delay {
     uint16_t at_least_ms, at_most_ms;
 };
 
+/* What a node does in a second. The CPU time is in milliseconds, and the traffic in KiB. */
+enum frame_work_kind { FRAME_WORK_CPU, FRAME_WORK_SENT, FRAME_WORK_RECEIVED, FRAME_WORK_SYNCS, FRAME_WORK_KINDS };
+
+/* The bounds of one kind of work, like those of a delay. UINT16_MAX stands for all higher values too. */
+struct frame_work {
+    uint16_t at_least, at_most;
+};
+
 /* What a node has measured lately, so that its peers can compare themselves with it. See node/health/health.c. */
 struct frame_health {
     uint64_t process;            /* changes when earlier pings to the sender no longer count, as at its start */
@@ -59,7 +67,8 @@ struct frame_health {
     bool is_serving;             /* it is ready, and not slow */
     uint16_t syncs_ms, reads_ms; /* upper bounds for its disk */
     uint16_t waited_ms;          /* for its disk, by work that has not ended yet */
-    uint16_t pauses_ms;          /* upper bound of the time in a second for which its loop stands still */
+    uint16_t pauses_ms;          /* upper bound of the pauses of its loop */
+    struct frame_work work[FRAME_WORK_KINDS];
     uint8_t links_count;
     struct frame_link {
         uint16_t to; /* a node id */

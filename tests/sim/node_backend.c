@@ -638,6 +638,7 @@ static const struct {
     {"quiet", verb_quiet},
     {"rolling", verb_rolling},
     {"sick", verb_sick},
+    {"hot", verb_hot},
     {"delay", do_delay},
     {"pardon", do_pardon},
     {"zone", do_zone},

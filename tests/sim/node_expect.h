@@ -23,6 +23,8 @@ enum step verb_rolling(struct world *world, const struct words *words);
 enum step expect_ready(struct world *world, const struct words *words); /* expect ready N [no] */
 /* sick N|all ...: all faults end, and then one lasts for a while. (node_sick.c) */
 enum step verb_sick(struct world *world, const struct words *words);
+/* hot network|cpu|disk ...: all faults end, and then one channel exhausts that on equal machines. (node_sick.c) */
+enum step verb_hot(struct world *world, const struct words *words);
 /* expect degraded N CAUSE, with a cause of node_cause_slug */
 enum step expect_degraded(struct world *world, struct machine *machine, const struct words *words);
 /* expect sender N channel user active|idle|none: the user's row in N's own store. (node_senders.c) */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One lasting fault beside steady requests: the cluster must work around it (I114), and do no more than that (I115). */
+/* One lasting fault beside steady requests: the cluster must work around it (I114), and do no more than that (I115).
+ * One hot channel is no fault (I124). */
 #include <stdio.h>
 #include <string.h>
 
@@ -15,6 +16,8 @@ enum {
     TRUST_MS = 330000, /* the longest probation, and the time for which samples are kept */
     FORGET_MS = 25000, /* that time alone. A node remembers its last read for longer, but not for TRUST_MS */
     BALANCE_MS = 10000,
+    HARM_MS = 100, /* a node with a shorter delay stays ready. A request to it may meet that delay, */
+    WAITS_MAX = 8, /* once for each part of two disk batches */
 };
 
 struct sickness {
@@ -160,14 +163,22 @@ static bool run_sick(struct world *world, struct sickness *sickness, uint64_t ms
     return true;
 }
 
+/* Returns the longest delay that the sick node shows, or UINT64_MAX if it freezes. */
+static uint64_t delay_of(const struct sickness *sickness)
+{
+    return sickness->freeze_ms != 0 ? UINT64_MAX : sickness->syncs_ms + 2 * sickness->reads_ms + sickness->pings_ms;
+}
+
 /* Checks the requests from number `first` on. Those that are still open have only just begun. */
-static void check_requests(struct world *world, uint32_t first)
+static void check_requests(struct world *world, const struct sickness *sickness, uint32_t first)
 {
     const struct clients *clients = world->sim->clients;
+    bool is_only_slower = sickness->other == 0 && delay_of(sickness) < 4 * HARM_MS;
     for (uint32_t i = first; i < clients->count; i++) {
         const struct op *op = clients->ops[i];
         uint64_t took_ms = ((op->is_open ? world->now_us : op->ended_us) - op->began_us) / 1000;
-        if (took_ms > QUICK_MS || (!op->is_open && op->err != OK))
+        uint64_t own_ms = is_only_slower && op->node == sickness->node ? WAITS_MAX * delay_of(sickness) : 0;
+        if (took_ms > QUICK_MS + own_ms || (!op->is_open && op->err != OK))
             world_fail(world, "I114: a request to node %llu for slot %u takes %llu ms, and ends with %s", LLU(op->node),
                        op->slot, LLU(took_ms), op->is_open ? "nothing yet" : err_slug(op->err));
     }
@@ -192,10 +203,27 @@ static void check_roles(struct world *world, const struct sickness *sickness)
             world_fail(world, "I114: node %llu is sick or has a bad link, but leads slot %u",
                        LLU(world_leader(world, slot)), slot);
 
-    /* Both ends of a bad link serve their clients well, once a third node leads. */
+    /* Both ends of a bad link serve their clients well, once a third node leads. The time of a read is drawn, so the
+     * verdict may go either way if it is near the limit. */
     bool is_avoided = node_is_avoided(world_node(world, sickness->node));
-    if (is_avoided != (sickness->other == 0) && is_felt(world, sickness))
+    bool is_harmful = sickness->other == 0 && delay_of(sickness) >= HARM_MS;
+    bool is_near_limit = sickness->reads_ms != 0 && is_harmful && delay_of(sickness) < 4 * HARM_MS;
+    if (is_avoided != is_harmful && !is_near_limit && is_felt(world, sickness))
         world_fail(world, "I114: node %llu is %savoided", LLU(sickness->node), is_avoided ? "" : "not ");
+}
+
+/* Ends all faults, and waits until the cluster has forgotten them. Returns STEP_NOTHING if it cannot spare a node. */
+static enum step calm_down(struct world *world)
+{
+    enum step step = world_converge(world, CONVERGE_TICKS);
+    if (step == STEP_OK)
+        step =
+            world_run(world, world->sim->has_slowed_reads ? TRUST_MS : FORGET_MS) ? wait_trusted(world) : STEP_FAILED;
+    if (step != STEP_OK)
+        return step;
+    if (!can_spare_a_node(world))
+        return STEP_NOTHING;
+    return world_run(world, BALANCE_MS) ? STEP_OK : STEP_FAILED;
 }
 
 static bool parse_sickness(struct world *world, const struct words *words, struct sickness *ret)
@@ -224,19 +252,13 @@ enum step verb_sick(struct world *world, const struct words *words)
     if (sickness.reads_ms != 0 && world->options.is_on_rocks)
         return STEP_NOTHING; /* only a simulated disk can slow its reads */
 
-    /* Begin with a cluster that has forgotten its earlier faults. */
-    enum step step = world_converge(world, CONVERGE_TICKS);
-    if (step == STEP_OK)
-        step =
-            world_run(world, world->sim->has_slowed_reads ? TRUST_MS : FORGET_MS) ? wait_trusted(world) : STEP_FAILED;
+    enum step step = calm_down(world);
     if (step != STEP_OK)
         return step;
     bool are_members = (sickness.node == 0 || world_is_member(world, sickness.node)) &&
                        (sickness.other == 0 || world_is_member(world, sickness.other));
-    if (!are_members || !can_spare_a_node(world))
+    if (!are_members)
         return STEP_NOTHING;
-    if (!world_run(world, BALANCE_MS))
-        return STEP_FAILED;
 
     /* If all nodes are sick, no leader may move. Otherwise none may move once the fault is noticed. */
     uint64_t elections = world->sim->elections;
@@ -253,11 +275,128 @@ enum step verb_sick(struct world *world, const struct words *words)
         return step_fail(world, "I115: leaders have moved %llu times", LLU(world->sim->elections - elections));
     if (sickness.node != 0) {
         check_roles(world, &sickness);
-        check_requests(world, first);
+        check_requests(world, &sickness, first);
     }
 
     tally_add(&world->sim->events, sickness.node == 0 ? "ALL_SICK" : "SICK", 1);
     return world_heal_all(world) ? wait_trusted(world) : STEP_FAILED;
+}
+
+/* ---- a hot channel ----------------------------------------------------------------------------- */
+
+enum {
+    HOT_MS = 12000,
+    CLIENTS = 4,
+    UPLINK_BYTES_PER_MS = 1400,
+    CPU_US_PER_BYTE = 2,
+    QUOTA_US_PER_MS = 200,
+    QUOTA_SAVED_US = 40000, /* a machine saves no more of the quota that it has not used */
+    HOT_DISK_MS = 30,       /* for each part of a batch. That is what a limit of IOPS allows */
+};
+
+enum resource { NETWORK, CPU, DISK, RESOURCES };
+
+struct load {
+    enum resource resource;
+    node_id node; /* that gets the sends */
+    uint64_t channel;
+    const struct op *sends[CLIENTS];        /* the last one of each client */
+    uint64_t quota_us[WORLD_NODES_MAX + 1]; /* a machine stands still while it has used more CPU time than this */
+};
+
+/* Each client sends its next message when the last one has been answered. */
+static void send_next(struct world *world, struct load *load)
+{
+    static const unsigned sizes[RESOURCES] = {[NETWORK] = 32 << 10, [CPU] = 4 << 10, [DISK] = 100};
+    struct clients *clients = world->sim->clients;
+    struct machine *machine = &world->machines[load->node];
+    for (size_t i = 0; i < CLIENTS && machine_is_live(machine); i++) {
+        if (load->sends[i] != NULL && load->sends[i]->is_open)
+            continue;
+
+        char line[96];
+        struct words words;
+        snprintf(line, sizeof(line), "send %llu hot%llu \"h\" size=%u timeout=5000", LLU(load->node),
+                 LLU(load->channel), sizes[load->resource]);
+        words_parse(&words, line);
+        (void)clients_send(clients, machine, &words);
+        load->sends[i] = clients->ops[clients->count - 1];
+    }
+    if (machine_is_live(machine))
+        machine_turn(machine);
+}
+
+/* Gives all machines the same limit, for one step. Only the replicas of the channel's slot write it. */
+static void limit_machines(struct world *world, struct load *load)
+{
+    for (node_id id = 1; id <= world->nodes; id++) {
+        struct machine *machine = &world->machines[id];
+        if (machine->node == NULL || !world_is_member(world, id))
+            continue;
+
+        if (load->resource == NETWORK) {
+            machine->uplink_bytes_per_ms = UPLINK_BYTES_PER_MS;
+        } else if (load->resource == CPU) {
+            machine->cpu_us_per_byte = CPU_US_PER_BYTE;
+            load->quota_us[id] = MIN(load->quota_us[id] + STEP_MS * QUOTA_US_PER_MS, machine->cpu_us + QUOTA_SAVED_US);
+            machine->is_paused = machine->cpu_us > load->quota_us[id];
+        } else if (load->sends[0] != NULL) {
+            slot_id slot = load->sends[0]->slot;
+            node_id leader = world_leader(world, slot);
+            if (leader != 0 && raft_is_voter(node_group_raft(world_node(world, leader), slot), id))
+                machine->slow_ms = HOT_DISK_MS;
+        }
+    }
+}
+
+/* Runs the load, and goes on until all its samples are forgotten: they must not outlive the memory of the work. */
+static bool run_hot(struct world *world, struct load *load)
+{
+    const struct sickness none = {0};
+    for (uint64_t ms = 0; ms < HOT_MS + NOTICE_MS; ms += STEP_MS) {
+        if (ms < HOT_MS) {
+            limit_machines(world, load);
+            send_next(world, load);
+        } else if (ms == HOT_MS && !world_heal_all(world)) {
+            return false;
+        }
+        if (!world_run(world, STEP_MS))
+            return false;
+
+        node_id wronged = find_wronged(world, &none);
+        if (wronged != 0) {
+            world_fail(world, "I124: node %llu has a verdict for its %s, only because of a hot channel", LLU(wronged),
+                       node_cause_slug(cause_of(world, wronged)));
+            return false;
+        }
+    }
+    return true;
+}
+
+enum step verb_hot(struct world *world, const struct words *words)
+{
+    static const char *const names[RESOURCES] = {[NETWORK] = "network", [CPU] = "cpu", [DISK] = "disk"};
+    struct load load = {.node = words_number(words, "at", 1), .channel = words_number(words, "channel", 0)};
+    while (words->words_count >= 2 && load.resource < RESOURCES && strcmp(words->word[1], names[load.resource]) != 0)
+        load.resource++;
+    if (words->words_count < 2 || load.resource == RESOURCES || load.node == 0 || load.node > world->nodes)
+        return STEP_UNKNOWN;
+
+    enum step step = calm_down(world);
+    if (step != STEP_OK)
+        return step;
+    if (!world_is_member(world, load.node))
+        return STEP_NOTHING;
+
+    for (node_id id = 1; id <= world->nodes; id++)
+        load.quota_us[id] = world->machines[id].cpu_us;
+    uint64_t elections = world->sim->elections;
+    if (!run_hot(world, &load))
+        return STEP_FAILED;
+    if (world->sim->elections != elections)
+        return step_fail(world, "I124: leaders have moved %llu times", LLU(world->sim->elections - elections));
+    tally_add(&world->sim->events, "HOT", 1);
+    return STEP_OK;
 }
 
 enum step expect_degraded(struct world *world, struct machine *machine, const struct words *words)

@@ -986,12 +986,13 @@ static void draw_last_copy(struct rng *rng, struct buf *line, struct drawn *d)
     buf_append_string(line, "quiet days=2\n");
 }
 
-/* A fault of one node or one link, at any strength that a user would notice; or all nodes are equally slow. */
+/* A fault of one node or one link, at any strength that a user would notice; or all nodes are equally slow;
+ * or one channel is hot. */
 static void draw_sickness(struct rng *rng, struct buf *line, const struct drawn *d)
 {
     unsigned node = (unsigned)rng_between(rng, 1, d->founders), other = (unsigned)node_after(node, d->founders);
     unsigned ms = (unsigned)rng_between(rng, 50, one_in(rng, 2) ? 100 : 1000);
-    switch (rng_below(rng, 9)) {
+    switch (rng_below(rng, 10)) {
     case 0:
         buf_printf(line, "sick %u syncs=%u\n", node, ms);
         break;
@@ -1014,6 +1015,12 @@ static void draw_sickness(struct rng *rng, struct buf *line, const struct drawn 
     case 6:
         buf_printf(line, "sick %u to=%u pings=%u\n", node, other, ms);
         break;
+    case 7: {
+        static const char *const resources[] = {"network", "network", "cpu", "cpu", "disk"};
+        const char *resource = resources[rng_below(rng, ARRAY_LEN(resources))];
+        buf_printf(line, "hot %s at=%u channel=%u\n", resource, node, ms);
+        break;
+    }
     default: {
         bool is_disk = one_in(rng, 2); /* after 8 s no node leads, and a disk batch can have four parts */
         buf_printf(line, "sick all %s=%u\n", is_disk ? "syncs" : "pings", is_disk ? MIN(2 * ms, 1900u) : MIN(ms, 400u));
@@ -1128,7 +1135,7 @@ static const struct generator generator = {
             "disk_full old_data_directory new_data_directory ANSWERED "
             "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE WAITER_REMOTE WAITER_UNLISTED "
             "edit EDITED EDITED_AGAIN EDIT_REPEATED EDIT_REFUSED READER_EDITED WORKER_EDITED "
-            "sick SICK ALL_SICK rolling ROLLED MORE_REPLICAS FEWER_REPLICAS REPLICAS_CANCELLED "
+            "sick SICK ALL_SICK hot HOT rolling ROLLED MORE_REPLICAS FEWER_REPLICAS REPLICAS_CANCELLED "
             "lose return REPLACED LOST_MAJORITY LOST_IN_CHANGE RETURNED_BEFORE RETURNED_DURING RETURNED_AFTER "
             "HOLE IMPORT_KNOWN IMPORT_DELETED seq_taken seq_skipped timestamp_too_early timestamp_in_future "
             "REFUSED UNKNOWN",

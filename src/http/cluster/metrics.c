@@ -84,7 +84,7 @@ static void write_replica_catchups(struct buf *out, const char *prefix, const st
 static void write_verdict(struct buf *out, const char *prefix, const struct node_verdict *verdict)
 {
     metrics_head(out, prefix, "degraded_seconds", "gauge",
-                 "The delay for which this node is degraded or far from the others, by its cause. Otherwise 0.");
+                 "The delay for which this node is degraded or slower than the others, by its cause. Otherwise 0.");
     for (enum node_cause cause = NODE_WELL + 1; cause < NODE_CAUSES; cause++)
         buf_printf(out, "%sdegraded_seconds{cause=\"%s\"} %g\n", prefix, node_cause_slug(cause),
                    cause == verdict->cause ? verdict->own_ms / 1e3 : 0);

@@ -34,8 +34,6 @@ struct stats_latency {
 /* Counters without labels: field, and name and help text at /metrics. */
 /* clang-format off */
 #define HTTP_COUNTERS(X) \
-    X(received_bytes, "http_received_bytes_total", "Received bytes of request bodies.") \
-    X(sent_bytes, "http_sent_bytes_total", "Sent bytes of reply bodies.") \
     X(timeouts, "http_timeouts_total", "Connections closed because the client was too slow or idle for too long.") \
     X(unauthorized, "http_unauthorized_total", "Requests refused for lack of a valid token.") \
     X(forbidden, "http_forbidden_total", "Requests refused because the token does not allow them.")

@@ -350,7 +350,7 @@ static enum err collect_body(struct exchange *ex, const char *data, size_t len)
 static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len)
 {
     ex->received_bytes += len;
-    stats_add(&loop_of(ex)->stats->received_bytes, len);
+    node_count_traffic(http_node(ex->req.http), 0, len);
 
     /* Each byte earns the client more time, so only a slow or silent client times out. */
     connection_extend_deadline(ex, len, ex->req.http->options.body_timeout_ms);

@@ -141,7 +141,7 @@ static void count_sent(struct exchange *ex, size_t len)
 {
     ex->streamed += len;
     connection_extend_deadline(ex, len, ex->req.http->options.reply_timeout_ms);
-    stats_add(&loop_of(ex)->stats->sent_bytes, len);
+    node_count_traffic(http_node(ex->req.http), len, 0);
     ex->sent_bytes += len;
 }
 
@@ -297,7 +297,7 @@ static struct MHD_Response *new_response(struct exchange *ex)
         return MHD_create_response_from_callback(ex->req.out.len, REPLY_BLOCK_BYTES, read_reply, ex, NULL);
 
     struct bytes body = body_of(ex);
-    stats_add(&loop_of(ex)->stats->sent_bytes, body.len);
+    node_count_traffic(http_node(ex->req.http), body.len, 0);
     ex->sent_bytes = body.len;
     /* The body outlives the response, so it needs no copy. */
     const void *data = body.len == 0 ? (const void *)"" : body.data;

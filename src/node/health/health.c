@@ -5,7 +5,6 @@
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/alloc.h"
 #include "node/health/alarm.h"
@@ -15,52 +14,45 @@
 #include "sys/log.h"
 
 enum {
-    WINDOW = 20,       /* samples that are kept of each delay; there is about one a second */
+    WINDOW = 20,       /* samples that count for each delay; there is about one a second */
+    WORK_WINDOW = 28,  /* work is remembered until the pings that it has delayed have left the windows of the peers */
     AT_LEAST_RANK = 4, /* the lower bound of a delay is the fourth longest sample, */
     AT_MOST_RANK = 2,  /* and the upper bound the second longest, so that one outlier does not count */
     KNOWN_AFTER = 6,   /* pings have no upper bound before there are this many samples */
 
     SILENT_S = 3,     /* the report of a peer that has owed an answer for this many seconds is out of date */
     CUT_S = 5,        /* the link may be cut. If the peer is dead instead, the other peers have said so by then */
-    STALE_S = 20,     /* a peer that last called itself slow is no longer excused by that */
-    LATE_MS = 1000,   /* a ping that takes this long is more than an outlier */
-    OUTAGE_MS = 2000, /* one that takes this long is an outage, */
+    OUTAGE_MS = 2000, /* a ping that takes this long is an outage, */
     OUTAGE_MEMORY_MS = 120000, /* and two outages within this time are a habit */
 
     HOPELESS_MS = 8000, /* a disk batch has a few syncs, so even at a second each it takes less */
-
-    PAUSE_MS = 50, /* a tick that is later than this has met a pause */
 
     TRANSFER_SYNC_MS = 250, /* a transfer of leadership may need six syncs in a row, and times out after 1.5 s */
 
     READ_MEMORY_S = 300, /* see forget_old_read */
 
-    WRITE_BYTES_PER_US = 50, /* a large write may take as long as this rate needs, and not count as a slow sync */
+    LIGHT_DISK_BYTES = 2 << 20, /* every disk manages this much in a second, */
+    READ_BYTES = 32 << 10,      /* also if each read from a file counts as this size */
 
     PROBATION_FIRST_MS = 10000, /* a verdict outlasts its cause by this time, */
     PROBATION_GROWTH = 4,       /* which grows by this factor with each relapse, */
-    PROBATION_MAX_MS = 300000,  /* up to this limit */
-    FORGIVEN_MS = 600000,       /* a node that has been well for this long has no relapse, but a first verdict */
+    PROBATION_MAX_MS = 300000,  /* up to this limit. A verdict that returns later than that is no relapse */
 };
 
-/* Who should rather lead: a node gives way to a voter with a lower number. FITNESS_CUT is added for each cut
- * link, so the voter that reaches most nodes leads, and the verdict decides among equals. The numbers are sent to
- * peers. */
-enum fitness { FITNESS_WELL, FITNESS_FAR, FITNESS_BAD_LINK, FITNESS_SLOW, FITNESS_CUT, FITNESS_UNWILLING = UINT8_MAX };
 enum { CUTS_MAX = NODE_MEMBERS_MAX / 2 }; /* a node with more reaches no majority */
 static_assert(FITNESS_CUT * (CUTS_MAX + 1) < FITNESS_UNWILLING, "every fitness fits into a byte");
 
 struct samples {
-    uint16_t values[WINDOW]; /* a ring */
+    uint16_t values[WORK_WINDOW]; /* a ring */
     uint8_t count, next;
 };
 
 /* The syncs or the reads of this node. Each second gives one sample, which is their mean. */
 struct disk_delays {
-    struct samples window;
-    uint64_t total_us, count; /* in this second */
-    uint16_t latest_ms;       /* the sample of the last second that had any */
-    uint32_t idle_s;          /* since that second */
+    struct samples window, unloaded; /* for the upper bound, and for the lower one: see end_second */
+    uint64_t total_us, count;        /* in this second */
+    uint16_t latest_ms;              /* the sample of the last second that had any */
+    uint32_t idle_s;                 /* since that second */
 };
 
 /* This node's pings to a peer. Times are those of world.boot_ms. */
@@ -77,9 +69,14 @@ struct link {
 
 struct health {
     struct disk_delays syncs, reads;
-    struct samples pauses; /* of the loop; each sample is their sum in a second */
-    uint64_t paused_ms;    /* that sum in this second */
-    uint64_t ticked_ms;    /* when the last tick ran; 0: none has */
+    struct samples pauses; /* of the loop; each sample is the longest in a second */
+    uint64_t paused_ms;    /* the longest in this second */
+    uint64_t turned_ms;    /* when the last turn began; 0: none has */
+    struct samples work[FRAME_WORK_KINDS];
+    struct stats_usage usage; /* at the last sample, */
+    uint64_t sampled_ms;      /* which was at this time; 0: there was none */
+    uint64_t log_bytes;       /* in this second */
+    uint64_t disk_load_s;     /* for so many seconds, this node's own bytes can explain a slow disk */
     struct link links[NODE_MEMBERS_MAX];
     /* How many links are cut now, and were in each recent second. The highest number counts, so that a cut which keeps
      * returning moves no leaders. It has no probation, because a healed cut must not outweigh a present fault. */
@@ -90,8 +87,9 @@ struct health {
     uint64_t pardons; /* how often an operator has cleared the alarm */
 
     struct node_verdict verdict;
-    uint64_t probation_ms; /* 0: the node has always been well */
-    uint64_t trusted_ms;   /* when the last probation ends or ended */
+    uint64_t probation_ms;
+    uint64_t trusted_ms; /* when the last probation ends or ended */
+    uint64_t eased_ms;   /* when the verdict last became milder; 0: never */
 };
 
 void health_new(struct node *node)
@@ -114,48 +112,46 @@ static uint16_t clamp_delay(uint64_t ms)
 static void window_add(struct samples *window, uint16_t value)
 {
     window->values[window->next] = value;
-    window->next = (window->next + 1) % WINDOW;
+    window->next = (window->next + 1) % WORK_WINDOW;
     window->count = MIN(window->count + 1, WINDOW);
+}
+
+/* Returns the rank-th highest of the newest `count` samples; 1 is the highest. */
+static uint16_t window_rank(const struct samples *window, size_t count, size_t rank)
+{
+    uint16_t highest[AT_LEAST_RANK] = {0}; /* in descending order */
+    for (size_t age = 1; age <= count; age++) {
+        uint16_t value = window->values[(window->next + WORK_WINDOW - age) % WORK_WINDOW];
+        for (size_t i = 0; i < rank; i++) {
+            uint16_t lower = MIN(value, highest[i]);
+            highest[i] = MAX(value, highest[i]);
+            value = lower;
+        }
+    }
+    return highest[rank - 1];
 }
 
 static struct frame_delay window_bounds(const struct samples *window)
 {
-    uint16_t longest_ms[AT_LEAST_RANK] = {0}; /* in descending order */
-    for (size_t i = 0; i < WINDOW; i++) {
-        uint16_t ms = window->values[i];
-        for (size_t rank = 0; rank < AT_LEAST_RANK; rank++) {
-            uint16_t shorter_ms = MIN(ms, longest_ms[rank]);
-            longest_ms[rank] = MAX(ms, longest_ms[rank]);
-            ms = shorter_ms;
-        }
-    }
-    return (struct frame_delay){.at_least_ms = longest_ms[AT_LEAST_RANK - 1],
-                                .at_most_ms = longest_ms[AT_MOST_RANK - 1]};
+    return (struct frame_delay){window_rank(window, WINDOW, AT_LEAST_RANK), window_rank(window, WINDOW, AT_MOST_RANK)};
 }
 
-static uint16_t window_most(const struct samples *window)
-{
-    uint16_t ret = 0;
-    for (size_t i = 0; i < WINDOW; i++)
-        ret = MAX(ret, window->values[i]);
-    return ret;
-}
-
-static void end_second(struct disk_delays *delays)
+/* While the disk is loaded, a sample can keep the verdict in force, but not make it worse. */
+static void end_second(const struct health *health, struct disk_delays *delays)
 {
     if (delays->count > 0)
         delays->latest_ms = clamp_delay(delays->total_us / delays->count / 1000);
-    window_add(&delays->window, delays->count > 0 ? delays->latest_ms : 0);
+    uint16_t ms = delays->count > 0 ? delays->latest_ms : 0;
+    window_add(&delays->window, ms);
+    window_add(&delays->unloaded, health->disk_load_s > 0 ? (uint16_t)MIN(ms, health->verdict.own_ms) : ms);
     delays->idle_s = delays->count > 0 ? 0 : delays->idle_s + 1;
     delays->total_us = delays->count = 0;
 }
 
 /* An idle disk gives no sign of being slow. But it has not become fast either, so its upper bound stays. */
-static struct frame_delay disk_bounds(const struct disk_delays *delays)
+static uint16_t disk_at_most(const struct disk_delays *delays)
 {
-    struct frame_delay ret = window_bounds(&delays->window);
-    ret.at_most_ms = MAX(ret.at_most_ms, delays->latest_ms);
-    return ret;
+    return MAX(window_bounds(&delays->window).at_most_ms, delays->latest_ms);
 }
 
 /* The replicas of a slot sync together, so a node's last sync is recent when it matters. But a node whose rows are all
@@ -168,22 +164,59 @@ static void forget_old_read(struct disk_delays *reads)
 
 void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes)
 {
-    node->health->syncs.total_us += took_us - MIN(took_us, bytes / WRITE_BYTES_PER_US);
+    node->health->log_bytes += bytes;
+    node->health->syncs.total_us += took_us;
     node->health->syncs.count++;
 }
 
-void health_tick(struct node *node)
+/* A CPU quota stops the process in each period, and the ticks may always miss that. So a busy loop turns more often. */
+uint64_t health_next_turn_ms(const struct node *node, uint64_t next_tick_ms)
+{
+    bool is_busy = window_rank(&node->health->work[FRAME_WORK_CPU], 1, 1) > VERDICT_LIGHT_CPU_MS;
+    return is_busy ? MIN(next_tick_ms, node->health->turned_ms + VERDICT_MARGIN_MS) : next_tick_ms;
+}
+
+void health_note_turn(struct node *node, uint64_t next_tick_ms)
 {
     struct health *health = node->health;
-    uint64_t due_ms = health->ticked_ms + node->options.tick_ms;
-    if (health->ticked_ms != 0 && node->now_ms > due_ms + PAUSE_MS)
-        health->paused_ms += node->now_ms - due_ms;
-    health->ticked_ms = node->now_ms;
+    uint64_t due_ms = health_next_turn_ms(node, next_tick_ms);
+    if (health->turned_ms != 0 && node->now_ms > due_ms)
+        health->paused_ms = MAX(health->paused_ms, node->now_ms - due_ms);
+    health->turned_ms = node->now_ms;
 }
 
 void health_note_ready(struct node *node, bool is_ready)
 {
     node->health->is_ready = is_ready;
+}
+
+/* Samples the work of the last second. Call it before end_second. */
+static void sample_work(struct node *node)
+{
+    struct health *health = node->health;
+    struct stats_usage now = stats_get_usage(node), last = health->sampled_ms == 0 ? now : health->usage;
+    uint64_t elapsed_ms = node->now_ms - health->sampled_ms;
+    const uint64_t done[] = {[FRAME_WORK_CPU] = (now.cpu_us - last.cpu_us) / 1000,
+                             [FRAME_WORK_SENT] = (now.sent_bytes - last.sent_bytes) / 1024,
+                             [FRAME_WORK_RECEIVED] = (now.received_bytes - last.received_bytes) / 1024};
+    for (size_t kind = 0; kind < ARRAY_LEN(done); kind++)
+        window_add(&health->work[kind], clamp_delay(done[kind] * 1000 / elapsed_ms));
+    window_add(&health->work[FRAME_WORK_SYNCS], clamp_delay(health->syncs.count));
+
+    /* Reads can fill a queue only if they take much time in all. A burst of writes occupies the disk for a while. */
+    uint64_t reads = 2 * health->reads.total_us / 1000 >= elapsed_ms ? health->reads.count : 0;
+    uint64_t load_s = (now.disk_bytes - last.disk_bytes + health->log_bytes + reads * READ_BYTES) / LIGHT_DISK_BYTES;
+    health->disk_load_s = MIN(MAX(load_s + 1, health->disk_load_s) - 1, (uint64_t)AT_LEAST_RANK);
+    health->log_bytes = 0;
+    health->usage = now;
+    health->sampled_ms = node->now_ms;
+}
+
+/* The upper bound ignores small bursts, which delay too few pings. A large one can delay them for several seconds. */
+static struct frame_work work_bounds(const struct samples *work)
+{
+    uint16_t often = window_rank(work, WORK_WINDOW, AT_LEAST_RANK), most = window_rank(work, WORK_WINDOW, 1);
+    return (struct frame_work){window_rank(work, WINDOW, AT_LEAST_RANK), MAX(often, most / AT_LEAST_RANK)};
 }
 
 /* ---- pings ------------------------------------------------------------------------------------ */
@@ -215,10 +248,10 @@ static void record_answer(struct link *link, uint64_t answered_ms, uint64_t now_
     /* A single ping gets lost whenever a connection is made anew. That is no delay. */
     bool is_outage = now_ms - link->asked_ms >= OUTAGE_MS;
     uint16_t took_ms = clamp_delay(now_ms - (is_outage ? link->asked_ms : answered_ms));
-    unsigned weight = took_ms >= LATE_MS ? AT_MOST_RANK : 1;
+    unsigned weight = 1;
     if (is_outage) {
-        if (link->outage_ms != 0 && link->asked_ms - link->outage_ms < OUTAGE_MEMORY_MS)
-            weight = AT_LEAST_RANK;
+        bool is_habit = link->outage_ms != 0 && link->asked_ms - link->outage_ms < OUTAGE_MEMORY_MS;
+        weight = is_habit ? AT_LEAST_RANK : AT_MOST_RANK;
         link->outage_ms = now_ms;
     }
 
@@ -256,16 +289,6 @@ static bool is_self(const struct node *node, const struct peer *peer)
 
 /* ---- what follows from the verdict -------------------------------------------------------------- */
 
-static enum fitness fitness_of(enum node_cause cause)
-{
-    static const enum fitness table[NODE_CAUSES] = {
-        [NODE_WELL] = FITNESS_WELL,          [NODE_FAR] = FITNESS_FAR,           [NODE_SLOW_SYNCS] = FITNESS_SLOW,
-        [NODE_SLOW_READS] = FITNESS_SLOW,    [NODE_SLOW_PINGS] = FITNESS_SLOW,   [NODE_HUNG_DISK] = FITNESS_SLOW,
-        [NODE_SLOW_LINK] = FITNESS_BAD_LINK, [NODE_CUT_LINK] = FITNESS_BAD_LINK, [NODE_PAUSES] = FITNESS_SLOW,
-    };
-    return table[cause];
-}
-
 /* A node that is stopping, or whose disk has hung for long, could not commit anything. */
 static bool cannot_lead(const struct node *node)
 {
@@ -278,7 +301,8 @@ static enum fitness own_fitness(const struct node *node)
         return FITNESS_UNWILLING;
 
     const struct health *health = node->health;
-    return fitness_of(health->verdict.cause) + FITNESS_CUT * MIN(window_most(&health->cuts), (uint16_t)CUTS_MAX);
+    uint16_t cuts = window_rank(&health->cuts, WINDOW, 1);
+    return verdict_fitness(&health->verdict) + FITNESS_CUT * MIN(cuts, (uint16_t)CUTS_MAX);
 }
 
 static enum fitness fitness_of_peer(const struct node *node, const struct peer *peer)
@@ -303,7 +327,7 @@ bool health_can_transfer(const struct node *node, const struct peer *peer)
     const struct disk_delays *syncs = &node->health->syncs;
     if (syncs->idle_s >= WINDOW)
         return true;
-    return MAX(disk_bounds(syncs).at_most_ms, link_to(node, peer->member.id)->report.syncs_ms) <= TRANSFER_SYNC_MS;
+    return MAX(disk_at_most(syncs), link_to(node, peer->member.id)->report.syncs_ms) <= TRANSFER_SYNC_MS;
 }
 
 bool health_is_unwilling(const struct node *node, node_id id)
@@ -350,7 +374,7 @@ enum raft_may_lead health_may_lead(const struct group *group)
 /* Whether this node would slow its clients down. With a bad link it does not, once a third node leads. */
 static bool is_slow(const struct node *node)
 {
-    return fitness_of(node->health->verdict.cause) == FITNESS_SLOW;
+    return verdict_fitness(&node->health->verdict) == FITNESS_SLOW;
 }
 
 /* Whether a majority of the cluster is ready and not slow. So clients never avoid more than a minority. */
@@ -377,18 +401,25 @@ bool node_is_avoided(const struct node *node)
 
 /* ---- reports ---------------------------------------------------------------------------------- */
 
-void health_send(struct node *node, node_id to, struct frame_clock *clock)
+static void fill_report(const struct node *node, struct frame_health *report)
 {
     const struct health *health = node->health;
     const struct store_identity *identity = store_identity(node->store);
-    struct frame_health *report = &clock->health;
     report->process = identity->incarnation + identity->boot + (health->pardons << 32);
     report->fitness = own_fitness(node);
     report->is_serving = health->is_ready && !node->has_begun_drain && !is_slow(node);
-    report->syncs_ms = disk_bounds(&health->syncs).at_most_ms;
-    report->reads_ms = disk_bounds(&health->reads).at_most_ms;
+    report->syncs_ms = disk_at_most(&health->syncs);
+    report->reads_ms = disk_at_most(&health->reads);
     report->waited_ms = health->waited_ms;
-    report->pauses_ms = window_bounds(&health->pauses).at_most_ms;
+    report->pauses_ms = window_rank(&health->pauses, WORK_WINDOW, AT_MOST_RANK);
+    for (size_t kind = 0; kind < FRAME_WORK_KINDS; kind++)
+        report->work[kind] = work_bounds(&health->work[kind]);
+}
+
+void health_send(struct node *node, node_id to, struct frame_clock *clock)
+{
+    struct frame_health *report = &clock->health;
+    fill_report(node, report);
 
     static_assert((int)FRAME_LINKS_MAX >= (int)NODE_MEMBERS_MAX, "a report has room for all peers");
     uint64_t now_ms = boot_now(node);
@@ -439,10 +470,12 @@ static struct node_verdict judge(const struct node *node)
     const struct peer *self = node_find_peer(node, node->options.id);
     struct observations seen = {.self = node->options.id,
                                 .has_zone = self != NULL && self->zone[0] != '\0',
-                                .hung_ms = is_hung(health) ? health->waited_ms : 0,
-                                .syncs = disk_bounds(&health->syncs),
-                                .reads = disk_bounds(&health->reads),
-                                .pauses = window_bounds(&health->pauses)};
+                                .in_force = health->verdict,
+                                .hung_ms = is_hung(health) && health->disk_load_s == 0 ? health->waited_ms : 0,
+                                .syncs_ms = window_bounds(&health->syncs.unloaded).at_least_ms,
+                                .reads_ms = window_bounds(&health->reads.unloaded).at_least_ms,
+                                .pauses_ms = window_bounds(&health->pauses).at_least_ms};
+    fill_report(node, &seen.own);
 
     uint64_t now_ms = boot_now(node);
     for (uint32_t i = 0; i < node->peers_count; i++) {
@@ -453,12 +486,11 @@ static struct node_verdict judge(const struct node *node)
         struct frame_delay pings = ping_bounds(link, now_ms);
         if (link->waited_s >= CUT_S)
             pings.at_least_ms = waited_ms_of(link, now_ms);
-        bool is_peer_slow = calls_itself_slow(&link->report) && link->waited_s < STALE_S;
-        seen.peers[seen.peers_count++] = (struct observed_peer){.id = peer->member.id,
-                                                                .pings = pings,
-                                                                .distance_ms = link->distance_ms,
-                                                                .is_slow = is_peer_slow,
-                                                                .report = report_of(node, peer)};
+        struct observed_peer *observed = &seen.peers[seen.peers_count++];
+        *observed = (struct observed_peer){.id = peer->member.id, .pings = pings, .distance_ms = link->distance_ms};
+        observed->is_slow = calls_itself_slow(&link->report) && link->waited_s < WINDOW;
+        observed->answers = report_of(node, peer) != NULL;
+        observed->report = link->has_report ? &link->report : NULL;
     }
     return verdict_of(&seen);
 }
@@ -469,16 +501,14 @@ static struct node_verdict judge(const struct node *node)
 static bool update_verdict(struct node *node, const struct node_verdict *reached)
 {
     struct health *health = node->health;
-    bool is_milder = reached->cause == NODE_WELL || (is_slow(node) && fitness_of(reached->cause) != FITNESS_SLOW);
-    if (is_milder && node->now_ms < health->trusted_ms)
+    enum fitness before = verdict_fitness(&health->verdict), after = verdict_fitness(reached);
+    if (after < before && node->now_ms < health->trusted_ms)
         return true;
-    if (reached->cause == NODE_WELL) {
-        health->verdict = *reached;
-        return false;
-    }
 
-    if (health->verdict.cause == NODE_WELL) {
-        bool is_relapse = health->probation_ms != 0 && node->now_ms - health->trusted_ms < FORGIVEN_MS;
+    if (after < before) {
+        health->eased_ms = node->now_ms;
+    } else if (after > before) {
+        bool is_relapse = health->eased_ms != 0 && node->now_ms - health->eased_ms < PROBATION_MAX_MS;
         health->probation_ms =
             is_relapse ? MIN(health->probation_ms * PROBATION_GROWTH, PROBATION_MAX_MS) : PROBATION_FIRST_MS;
     }
@@ -487,23 +517,21 @@ static bool update_verdict(struct node *node, const struct node_verdict *reached
     return false;
 }
 
-/* Tells the operator of the verdict in force. A far node is where it was meant to be, so it has no alarm. */
+/* Tells the operator of the verdict in force. A node that is only slower needs no repair, so it has no alarm. */
 static void announce(struct node *node, bool has_changed, bool is_on_probation)
 {
     const struct health *health = node->health;
+    enum fitness fitness = verdict_fitness(&health->verdict);
     char reason[NODE_NOTICE_MAX_BYTES];
-    if (health->verdict.cause == NODE_WELL) {
-        if (has_changed) {
-            log_info("node", "this node is well again");
-            alarm_end(node, NODE_ALARM_DEGRADED);
-        }
-        return;
-    }
-
     verdict_describe(&health->verdict, reason, sizeof(reason));
-    if (health->verdict.cause == NODE_FAR) {
-        if (has_changed)
-            log_info("node", "this node is far from the others, which lead if they can", "why=%s", LOG_QUOTED(reason));
+    if (fitness <= FITNESS_SLOWER) {
+        if (!has_changed)
+            return;
+        if (fitness == FITNESS_WELL)
+            log_info("node", "this node is well again");
+        else
+            log_info("node", "this node is slower than the others, which lead if they can", "why=%s",
+                     LOG_QUOTED(reason));
         alarm_end(node, NODE_ALARM_DEGRADED);
         return;
     }
@@ -523,7 +551,7 @@ static void announce(struct node *node, bool has_changed, bool is_on_probation)
 static void pardon_if_cleared(struct node *node)
 {
     struct health *health = node->health;
-    bool had_alarm = fitness_of(health->verdict.cause) > FITNESS_FAR;
+    bool had_alarm = verdict_fitness(&health->verdict) > FITNESS_SLOWER;
     if (!had_alarm || alarm_is_raised(node, NODE_ALARM_DEGRADED))
         return;
 
@@ -534,13 +562,13 @@ static void pardon_if_cleared(struct node *node)
 /* Returns whether this node's fitness has changed. */
 static bool renew_verdict(struct node *node)
 {
-    enum fitness before = fitness_of(node->health->verdict.cause);
+    enum fitness before = verdict_fitness(&node->health->verdict);
     pardon_if_cleared(node);
     struct node_verdict reached = judge(node);
     node->health->cut_links = reached.cut_links;
     bool is_on_probation = update_verdict(node, &reached);
 
-    bool has_changed = fitness_of(node->health->verdict.cause) != before;
+    bool has_changed = verdict_fitness(&node->health->verdict) != before;
     announce(node, has_changed, is_on_probation);
     atomic_store_explicit(&node->is_avoided, is_slow(node) && can_others_serve(node), memory_order_relaxed);
     return has_changed;
@@ -561,8 +589,9 @@ bool health_each_second(struct node *node)
 {
     struct health *health = node->health;
     store_take_file_reads(node->store, &health->reads.count, &health->reads.total_us);
-    end_second(&health->syncs);
-    end_second(&health->reads);
+    sample_work(node);
+    end_second(health, &health->syncs);
+    end_second(health, &health->reads);
     forget_old_read(&health->reads);
     window_add(&health->pauses, clamp_delay(health->paused_ms));
     health->paused_ms = 0;
@@ -572,7 +601,7 @@ bool health_each_second(struct node *node)
     for (size_t i = 0; i < NODE_MEMBERS_MAX; i++)
         health->links[i].waited_s += health->links[i].asked_ms != 0 && health->links[i].asked_ms < now_ms;
 
-    bool had_cuts = window_most(&health->cuts) > 0;
+    bool had_cuts = window_rank(&health->cuts, WINDOW, 1) > 0;
     bool has_changed = renew_verdict(node);
     window_add(&health->cuts, (uint16_t)health->cut_links);
 

@@ -17,8 +17,9 @@ void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes);
 /* Records the age of the running disk batch, or of a read that hangs; 0: there is neither. Returns whether
  * health_may_lead may have changed. */
 bool health_note_wait(struct node *node, uint64_t waited_ms);
-/* Call at each tick. It records whether the tick is late. */
-void health_tick(struct node *node);
+/* Returns when a turn is due: with the next tick, or earlier. Call health_note_turn at each, to record if it is late. */
+uint64_t health_next_turn_ms(const struct node *node, uint64_t next_tick_ms);
+void health_note_turn(struct node *node, uint64_t next_tick_ms);
 /* Records whether this node is ready, apart from the verdict. */
 void health_note_ready(struct node *node, bool is_ready);
 

@@ -10,17 +10,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* What a request that a node handles may have to wait for. */
-struct cost {
-    uint32_t syncs_ms, reads_ms;
-    uint32_t pings_ms; /* the time to reach a majority */
-};
-
-static uint32_t total_of(struct cost cost)
-{
-    return cost.syncs_ms + cost.reads_ms + cost.pings_ms;
-}
-
 static bool is_much_longer(uint32_t ms, uint32_t other_ms)
 {
     return ms > VERDICT_FACTOR * other_ms && ms > other_ms + VERDICT_MARGIN_MS;
@@ -31,17 +20,17 @@ static int compare_durations(const void *a, const void *b)
     return *(const uint16_t *)a - *(const uint16_t *)b;
 }
 
-static int compare_costs(const void *a, const void *b)
+/* Returns the rank-th shortest of `count` delays, or FRAME_DELAY_MAX_MS if there are too few. Sorts them. */
+static uint16_t nth_shortest(uint16_t *delays_ms, uint32_t count, uint32_t rank)
 {
-    return (int)total_of(*(const struct cost *)a) - (int)total_of(*(const struct cost *)b);
+    assert(rank > 0);
+    qsort(delays_ms, count, sizeof(*delays_ms), compare_durations);
+    return count < rank ? FRAME_DELAY_MAX_MS : delays_ms[rank - 1];
 }
 
-/* Returns the time in which a node reaches a majority, given its pings to `count` peers. Sorts them. */
-static uint16_t time_to_majority(const struct observations *seen, uint16_t *pings_ms, uint32_t count)
+static uint32_t majority_of(const struct observations *seen)
 {
-    uint32_t needed = (seen->peers_count + 1) / 2; /* the node itself makes the majority complete */
-    qsort(pings_ms, count, sizeof(*pings_ms), compare_durations);
-    return count < needed ? FRAME_DELAY_MAX_MS : pings_ms[needed - 1];
+    return (seen->peers_count + 1) / 2 + 1;
 }
 
 /* Returns what the sender of `report` knows of its pings to a node. */
@@ -53,172 +42,131 @@ static struct frame_link link_in(const struct frame_health *report, node_id id)
     return (struct frame_link){.pings.at_most_ms = FRAME_DELAY_MAX_MS, .distance_ms = FRAME_DELAY_MAX_MS};
 }
 
+/* ---- load -------------------------------------------------------------------------------------- */
+
+static bool is_of_disk(enum node_cause cause)
+{
+    return cause == NODE_SLOW_SYNCS || cause == NODE_SLOW_READS || cause == NODE_HUNG_DISK;
+}
+
+static bool may_do_more(const struct frame_health *slow, const struct frame_health *fast, enum frame_work_kind kind,
+                        uint16_t light)
+{
+    return slow->work[kind].at_most > light && slow->work[kind].at_most >= fast->work[kind].at_least;
+}
+
+/* Returns whether work can explain why the sender of `slow` has this delay, and that of `fast` does not.
+ *
+ * A full queue looks just like a fault. But among equal nodes, the one that does more has the longer queue. So a
+ * faster peer is evidence of a fault only if it does more of each kind of work that can cause the delay. There is no
+ * tolerance, because near the limit a few percent make all the difference. */
+static bool is_due_to_work(const struct node_verdict *delay, const struct frame_health *slow,
+                           const struct frame_health *fast)
+{
+    /* Syncs can exhaust a limit of IOPS; health.c has allowed for their bytes. Here both bounds favor a verdict, because
+     * the replicas of a slot sync for the same entries, and a slow disk combines more of them. */
+    if (is_of_disk(delay->cause))
+        return slow->work[FRAME_WORK_SYNCS].at_least > fast->work[FRAME_WORK_SYNCS].at_most;
+
+    /* A lack of CPU time delays a ping only by a few of the loop's pauses. Those within the margin are not seen. */
+    bool can_lack_cpu = !is_much_longer(delay->own_ms, slow->pauses_ms + VERDICT_MARGIN_MS);
+    return (can_lack_cpu && may_do_more(slow, fast, FRAME_WORK_CPU, VERDICT_LIGHT_CPU_MS)) ||
+           may_do_more(slow, fast, FRAME_WORK_SENT, VERDICT_LIGHT_KIB) ||
+           may_do_more(slow, fast, FRAME_WORK_RECEIVED, VERDICT_LIGHT_KIB);
+}
+
 /* ---- a slow node ------------------------------------------------------------------------------ */
 
-/* Whether a cost includes the distance of a link, which is its shortest ping so far. Without the distances, nodes in
- * several zones compare like nodes side by side: a place is then no fault, and excuses none. */
-enum distances { WITH_DISTANCES, WITHOUT_DISTANCES };
-
-static uint16_t ping_cost(uint16_t ping_ms, uint16_t distance_ms, enum distances distances)
+/* Returns what a link adds to the delay with the cause NODE_FAR or NODE_SLOW_PINGS. If the nodes have zones, the
+ * distance of a link is no part of its pings: a place is then no fault, and excuses none. */
+static uint16_t delay_of_link(const struct observations *seen, enum node_cause cause, uint16_t ping_ms,
+                              uint16_t distance_ms)
 {
-    if (distances == WITH_DISTANCES || ping_ms == FRAME_DELAY_MAX_MS)
-        return ping_ms;
-    return ping_ms - MIN(ping_ms, distance_ms);
+    if (!seen->has_zone)
+        distance_ms = 0;
+    if (cause == NODE_FAR)
+        return distance_ms;
+    return ping_ms == FRAME_DELAY_MAX_MS ? ping_ms : ping_ms - MIN(ping_ms, distance_ms);
 }
 
-/* Both ends of a link remember its distance, so a restart does not turn a sick node into a far one. */
-static uint16_t distance_to(const struct observations *seen, const struct observed_peer *peer)
+/* Returns the least time in which a majority reaches this node, or 0 if none does. A node cannot time the pings that
+ * wait for it, so they are its peers'. */
+static uint16_t own_time_to_majority(const struct observations *seen, enum node_cause cause)
 {
-    return MIN(peer->distance_ms, link_in(peer->report, seen->self).distance_ms);
-}
-
-/* Returns the time in which this node has at best reached a majority. */
-static uint32_t own_distance(const struct observations *seen)
-{
-    uint16_t distances_ms[NODE_MEMBERS_MAX];
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < seen->peers_count; i++)
-        if (seen->peers[i].report != NULL)
-            distances_ms[count++] = distance_to(seen, &seen->peers[i]);
-    return time_to_majority(seen, distances_ms, count);
-}
-
-/* Returns the least that this node costs. A node cannot time the pings that wait for it, so they are its peers'. */
-static struct cost own_cost(const struct observations *seen, enum distances distances)
-{
-    uint16_t pings_ms[NODE_MEMBERS_MAX];
+    uint16_t delays_ms[NODE_MEMBERS_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
         const struct observed_peer *peer = &seen->peers[i];
-        if (peer->report == NULL)
+        if (!peer->answers)
             continue;
-        uint16_t ping_ms = link_in(peer->report, seen->self).pings.at_least_ms;
-        pings_ms[count++] = ping_cost(ping_ms, distance_to(seen, peer), distances);
+
+        /* Both ends of a link remember its distance, so a restart does not turn a sick node into a far one. */
+        struct frame_link link = link_in(peer->report, seen->self);
+        uint16_t distance_ms = MIN(peer->distance_ms, link.distance_ms);
+        delays_ms[count++] = delay_of_link(seen, cause, link.pings.at_least_ms, distance_ms);
     }
-    return (struct cost){seen->syncs.at_least_ms, seen->reads.at_least_ms, time_to_majority(seen, pings_ms, count)};
+    uint16_t ret = nth_shortest(delays_ms, count, majority_of(seen) - 1);
+    return ret == FRAME_DELAY_MAX_MS ? 0 : ret;
 }
 
-/* Returns the most that the sender of `report` costs. */
-static struct cost cost_of_peer(const struct observations *seen, const struct frame_health *report,
-                                enum distances distances)
+/* Returns the upper bound of a delay of the sender of `report`. */
+static uint16_t delay_of_peer(const struct observations *seen, const struct frame_health *report, enum node_cause cause)
 {
-    uint16_t pings_ms[ARRAY_LEN(report->links)];
+    if (cause == NODE_SLOW_SYNCS)
+        return report->syncs_ms;
+    if (cause == NODE_SLOW_READS)
+        return report->reads_ms;
+    if (cause == NODE_PAUSES)
+        return report->pauses_ms;
+    if (cause == NODE_HUNG_DISK)
+        return MAX(report->syncs_ms, report->waited_ms);
+
+    uint16_t delays_ms[ARRAY_LEN(report->links)];
     for (uint32_t i = 0; i < report->links_count; i++)
-        pings_ms[i] = ping_cost(report->links[i].pings.at_most_ms, report->links[i].distance_ms, distances);
-    return (struct cost){report->syncs_ms, report->reads_ms, time_to_majority(seen, pings_ms, report->links_count)};
+        delays_ms[i] = delay_of_link(seen, cause, report->links[i].pings.at_most_ms, report->links[i].distance_ms);
+    return nth_shortest(delays_ms, report->links_count, majority_of(seen) - 1);
 }
 
-/* Returns the rank of the peer with which this node compares itself, among the `count` that answer; 1 is the fastest.
- * That peer completes a majority of the cluster without this node, so only a minority can be much slower. If the peers
- * are a majority only with this node, it is the slowest, so that the loss of a node does not cure another. Returns 0 if
- * they are fewer, or if one node is no minority. */
-static uint32_t rank_to_compare(const struct observations *seen, uint32_t count)
-{
-    uint32_t majority = (seen->peers_count + 1) / 2 + 1;
-    if (count + 1 < majority || seen->peers_count < 2)
-        return 0;
-    return MIN(count, majority);
-}
-
-/* Finds the cost within which a majority of the cluster stays. Returns false if that is not known. */
-static bool find_majority_cost(const struct observations *seen, enum distances distances, struct cost *ret)
-{
-    struct cost costs[NODE_MEMBERS_MAX];
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < seen->peers_count; i++)
-        if (seen->peers[i].report != NULL)
-            costs[count++] = cost_of_peer(seen, seen->peers[i].report, distances);
-    uint32_t rank = rank_to_compare(seen, count);
-    if (rank == 0)
-        return false;
-
-    qsort(costs, count, sizeof(*costs), compare_costs);
-    *ret = costs[rank - 1];
-    return true;
-}
-
-static int64_t excess_of(const struct node_verdict *verdict)
-{
-    return (int64_t)verdict->own_ms - verdict->others_ms;
-}
-
-/* Returns the verdict that blames the part of the cost which exceeds that of the others most. */
-static struct node_verdict blame(struct cost own, struct cost others)
-{
-    const struct node_verdict parts[] = {
-        {.cause = NODE_SLOW_SYNCS, .own_ms = own.syncs_ms, .others_ms = others.syncs_ms},
-        {.cause = NODE_SLOW_READS, .own_ms = own.reads_ms, .others_ms = others.reads_ms},
-        {.cause = NODE_SLOW_PINGS, .own_ms = own.pings_ms, .others_ms = others.pings_ms},
-    };
-    const struct node_verdict *worst = &parts[0];
-    for (size_t i = 1; i < ARRAY_LEN(parts); i++)
-        if (excess_of(&parts[i]) > excess_of(worst))
-            worst = &parts[i];
-    return *worst;
-}
-
-/* Finds out whether this node is slow. The distances are excused only if the operator has given the nodes zones. */
-static struct node_verdict judge_speed(const struct observations *seen)
-{
-    struct cost others;
-    enum distances distances = seen->has_zone ? WITHOUT_DISTANCES : WITH_DISTANCES;
-    if (!find_majority_cost(seen, distances, &others))
-        return (struct node_verdict){.cause = NODE_WELL};
-
-    /* Both sides get this node's distance back, because a delay that is small beside it does not matter. */
-    struct cost own = own_cost(seen, distances);
-    uint32_t distance_ms = seen->has_zone ? own_distance(seen) : 0;
-    own.pings_ms += distance_ms;
-    others.pings_ms += distance_ms;
-    if (is_much_longer(total_of(own), total_of(others)))
-        return blame(own, others);
-
-    /* It is far if only the distances make it much slower. They are known even just after its start. */
-    bool is_far = distance_ms != FRAME_DELAY_MAX_MS && find_majority_cost(seen, WITH_DISTANCES, &others) &&
-                  is_much_longer(total_of(own), total_of(others));
-    if (is_far)
-        return (struct node_verdict){.cause = NODE_FAR, .own_ms = own.pings_ms, .others_ms = others.pings_ms};
-    return (struct node_verdict){.cause = NODE_WELL};
-}
-
-/* ---- a node that stands still ----------------------------------------------------------------- */
-
-/* Returns the delay within which a majority of the cluster stays, or FRAME_DELAY_MAX_MS if that is not known. */
-static uint16_t majority_delay(const struct observations *seen, uint16_t (*delay_of)(const struct frame_health *report))
+/* Returns the delay within which a majority of the cluster stays without this node. So only a minority can be much
+ * slower. A peer that is down counts with its last report, so that a restart neither cures nor condemns another. */
+static uint16_t delay_of_majority(const struct observations *seen, enum node_cause cause)
 {
     uint16_t delays_ms[NODE_MEMBERS_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++)
         if (seen->peers[i].report != NULL)
-            delays_ms[count++] = delay_of(seen->peers[i].report);
-
-    uint32_t rank = rank_to_compare(seen, count);
-    qsort(delays_ms, count, sizeof(*delays_ms), compare_durations);
-    return rank == 0 ? FRAME_DELAY_MAX_MS : delays_ms[rank - 1];
+            delays_ms[count++] = delay_of_peer(seen, seen->peers[i].report, cause);
+    return nth_shortest(delays_ms, count, majority_of(seen));
 }
 
-static uint16_t disk_wait_of(const struct frame_health *report)
+/* Judges one delay of this node. */
+static struct node_verdict judge_delay(const struct observations *seen, enum node_cause cause, uint32_t own_ms)
 {
-    return MAX(report->syncs_ms, report->waited_ms);
-}
+    /* What a request waits for besides is added to both sides: a delay that is small beside that does not matter. */
+    static const enum node_cause parts[] = {NODE_SLOW_SYNCS, NODE_SLOW_READS, NODE_SLOW_PINGS};
+    uint32_t rest_ms = cause == NODE_FAR ? 0 : own_time_to_majority(seen, NODE_FAR);
+    for (size_t i = 0; i < ARRAY_LEN(parts); i++)
+        rest_ms += parts[i] == cause ? 0 : delay_of_majority(seen, parts[i]);
 
-static uint16_t pauses_of(const struct frame_health *report)
-{
-    return report->pauses_ms;
-}
+    /* The thread that times the disk stands still whenever the process does, as under a CPU quota. Pings show that. */
+    if (is_of_disk(cause))
+        rest_ms += own_time_to_majority(seen, NODE_SLOW_PINGS);
 
-/* Judges the delays that the costs miss. A disk that hangs gives no sample, and few pings meet a short pause. */
-static struct node_verdict judge_stalls(const struct observations *seen)
-{
-    /* The disks of the peers may have begun to hang too, since their last reports. */
-    uint32_t hung_ms = seen->hung_ms - MIN(seen->hung_ms, (uint32_t)VERDICT_REPORT_AGE_MS);
-    if (is_much_longer(hung_ms, majority_delay(seen, disk_wait_of)))
-        return (struct node_verdict){.cause = NODE_HUNG_DISK, .own_ms = seen->hung_ms};
+    struct node_verdict ret = {.cause = cause, .own_ms = own_ms, .others_ms = delay_of_majority(seen, cause)};
+    if (!is_much_longer(own_ms + rest_ms, ret.others_ms + rest_ms))
+        return (struct node_verdict){.cause = NODE_WELL};
+    if (cause == NODE_FAR || verdict_fitness(&ret) <= verdict_fitness(&seen->in_force))
+        return ret;
 
-    uint32_t own_ms = seen->pauses.at_least_ms, others_ms = majority_delay(seen, pauses_of);
-    if (own_ms >= VERDICT_PAUSES_MS && is_much_longer(own_ms, others_ms))
-        return (struct node_verdict){.cause = NODE_PAUSES, .own_ms = own_ms, .others_ms = others_ms};
-    return (struct node_verdict){.cause = NODE_WELL};
+    /* A worse verdict needs a faster peer that works harder. Load does not end a verdict either: the node has given its
+     * slots away, and would get them back only because the cluster has recovered. */
+    for (uint32_t i = 0; i < seen->peers_count; i++) {
+        const struct observed_peer *peer = &seen->peers[i];
+        if (peer->answers && !is_due_to_work(&ret, &seen->own, peer->report) &&
+            is_much_longer(own_ms + rest_ms, delay_of_peer(seen, peer->report, cause) + rest_ms))
+            return ret;
+    }
+    return seen->in_force;
 }
 
 /* ---- a bad link ------------------------------------------------------------------------------- */
@@ -230,17 +178,21 @@ static struct node_verdict judge_stalls(const struct observations *seen)
  * instead: a peer that loses packets is slow now for one node, now for another. So most third nodes must agree. */
 static struct node_verdict judge_link(const struct observations *seen, const struct observed_peer *peer)
 {
-    bool is_cut = peer->report == NULL;
+    bool is_cut = !peer->answers;
     struct node_verdict ret = {
         .cause = is_cut ? NODE_CUT_LINK : NODE_SLOW_LINK, .own_ms = peer->pings.at_least_ms, .peer = peer->id};
-    uint32_t pauses_ms = peer->report == NULL ? 0 : peer->report->pauses_ms; /* a ping over any link can meet them */
+    uint32_t pauses_ms = is_cut ? 0 : peer->report->pauses_ms; /* a ping over any link can meet them */
     uint32_t thirds = 0, detours = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
         const struct observed_peer *third = &seen->peers[i];
-        if (third == peer || third->report == NULL)
+        if (third == peer || !third->answers)
             continue;
 
         thirds++;
+        if (!is_cut && verdict_fitness(&ret) > verdict_fitness(&seen->in_force) &&
+            (is_due_to_work(&ret, &seen->own, third->report) || is_due_to_work(&ret, peer->report, third->report)))
+            continue;
+
         uint32_t detour_ms = third->pings.at_most_ms + link_in(third->report, peer->id).pings.at_most_ms + pauses_ms;
         if (is_much_longer(ret.own_ms, detour_ms) && detours++ == 0) {
             ret.others_ms = detour_ms;
@@ -254,17 +206,39 @@ static struct node_verdict judge_link(const struct observations *seen, const str
 
 /* ---- the verdict ------------------------------------------------------------------------------ */
 
-static bool is_fast_or_far(const struct node_verdict *verdict)
+enum fitness verdict_fitness(const struct node_verdict *verdict)
 {
-    return verdict->cause == NODE_WELL || verdict->cause == NODE_FAR;
+    if (verdict->cause == NODE_WELL)
+        return FITNESS_WELL;
+    if (verdict->cause == NODE_FAR || verdict->own_ms < VERDICT_HARM_MS)
+        return FITNESS_SLOWER;
+    return verdict->cause == NODE_SLOW_LINK || verdict->cause == NODE_CUT_LINK ? FITNESS_BAD_LINK : FITNESS_SLOW;
+}
+
+static void keep_worse(struct node_verdict *kept, struct node_verdict other)
+{
+    if (verdict_fitness(&other) > verdict_fitness(kept))
+        *kept = other;
 }
 
 struct node_verdict verdict_of(const struct observations *seen)
 {
-    struct node_verdict ret = judge_speed(seen);
-    struct node_verdict stall = judge_stalls(seen);
-    if (stall.cause != NODE_WELL && is_fast_or_far(&ret))
-        ret = stall;
+    struct node_verdict ret = {.cause = NODE_WELL};
+    if (seen->peers_count < 2)
+        return ret; /* one node is no minority, and a link has no way around it */
+
+    keep_worse(&ret, judge_delay(seen, NODE_SLOW_SYNCS, seen->syncs_ms));
+    keep_worse(&ret, judge_delay(seen, NODE_SLOW_READS, seen->reads_ms));
+    keep_worse(&ret, judge_delay(seen, NODE_SLOW_PINGS, own_time_to_majority(seen, NODE_SLOW_PINGS)));
+    keep_worse(&ret, judge_delay(seen, NODE_FAR, own_time_to_majority(seen, NODE_FAR)));
+
+    /* A disk that hangs gives no sample. The disks of the peers may have begun to hang too, since their last reports. */
+    if (seen->hung_ms > VERDICT_REPORT_AGE_MS)
+        keep_worse(&ret, judge_delay(seen, NODE_HUNG_DISK, seen->hung_ms - VERDICT_REPORT_AGE_MS));
+
+    /* Few pings meet a pause. A short one matters only if it is frequent, and then they do. */
+    if (seen->pauses_ms >= VERDICT_HARM_MS)
+        keep_worse(&ret, judge_delay(seen, NODE_PAUSES, seen->pauses_ms));
 
     uint32_t cut_links = 0;
     for (uint32_t i = 0; i < seen->peers_count; i++) {
@@ -272,8 +246,7 @@ struct node_verdict verdict_of(const struct observations *seen)
             continue; /* it takes the blame for its links, and its clients avoid it */
         struct node_verdict link = judge_link(seen, &seen->peers[i]);
         cut_links += link.cause == NODE_CUT_LINK;
-        if (link.cause != NODE_WELL && is_fast_or_far(&ret))
-            ret = link;
+        keep_worse(&ret, link);
     }
     ret.cut_links = cut_links;
     return ret;
@@ -284,20 +257,17 @@ void verdict_describe(const struct node_verdict *verdict, char *ret_text, size_t
     uint32_t own_ms = verdict->own_ms, others_ms = MAX(verdict->others_ms, 1u); /* "0 ms" would look like no value */
     switch (verdict->cause) {
     case NODE_SLOW_SYNCS:
-        (void)snprintf(ret_text, size, "syncs take %u ms, %u ms on the others", own_ms, others_ms);
-        break;
     case NODE_SLOW_READS:
-        (void)snprintf(ret_text, size, "reads take %u ms, %u ms on the others", own_ms, others_ms);
+    case NODE_PAUSES:
+        (void)snprintf(ret_text, size, "%s take %u ms, %u ms on the others", node_cause_slug(verdict->cause), own_ms,
+                       others_ms);
         break;
     case NODE_SLOW_PINGS:
     case NODE_FAR:
         (void)snprintf(ret_text, size, "pings take %u ms, %u ms between the others", own_ms, others_ms);
         break;
-    case NODE_PAUSES:
-        (void)snprintf(ret_text, size, "pauses take %u ms of a second, %u ms on the others", own_ms, others_ms);
-        break;
     case NODE_HUNG_DISK:
-        (void)snprintf(ret_text, size, "the disk has not answered for %u ms", own_ms);
+        (void)snprintf(ret_text, size, "the disk has not answered for over %u ms", own_ms);
         break;
     case NODE_SLOW_LINK:
         (void)snprintf(ret_text, size, "pings to node %" PRIu64 " take %u ms, %u ms by way of node %" PRIu64,

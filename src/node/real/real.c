@@ -11,6 +11,7 @@
 #include "sys/clock.h"
 #include "sys/file.h"
 #include "sys/log.h"
+#include "sys/process.h"
 #include "sys/random.h"
 
 static void (*real_on_fatal)(enum err err, const char *text, void *arg);
@@ -40,6 +41,12 @@ static uint64_t world_wall_ms(void *arg)
 {
     (void)arg;
     return clock_wall_ms();
+}
+
+static void world_get_usage(void *arg, uint64_t *ret_cpu_us, uint64_t *ret_disk_bytes)
+{
+    (void)arg;
+    process_get_usage(ret_cpu_us, ret_disk_bytes);
 }
 
 static uint64_t world_random_u64(void *arg)
@@ -148,6 +155,7 @@ static const struct node_world real_world = {
     .mono_us = world_mono_us,
     .boot_ms = world_boot_ms,
     .wall_ms = world_wall_ms,
+    .get_usage = world_get_usage,
     .random_u64 = world_random_u64,
     .wake = world_wake,
     .disk_submit = world_disk_submit,

@@ -14,6 +14,24 @@ void stat_observe(struct stat_histogram *histogram, uint64_t us)
     atomic_fetch_add_explicit(&histogram->sum_us, us, memory_order_relaxed);
 }
 
+void node_count_traffic(struct node *node, uint64_t sent_bytes, uint64_t received_bytes)
+{
+    if (sent_bytes > 0)
+        STAT_ADD(node, client_sent_bytes, sent_bytes);
+    if (received_bytes > 0)
+        STAT_ADD(node, client_received_bytes, received_bytes);
+}
+
+struct stats_usage stats_get_usage(struct node *node)
+{
+    struct node_link_stats links;
+    node->world.link_stats(node->world.arg, &links);
+    struct stats_usage ret = {.sent_bytes = links.sent_bytes + atomic_load(&node->stats.client_sent_bytes),
+                              .received_bytes = links.received_bytes + atomic_load(&node->stats.client_received_bytes)};
+    node->world.get_usage(node->world.arg, &ret.cpu_us, &ret.disk_bytes);
+    return ret;
+}
+
 void stats_appends(struct node *node, const struct msg_result *result)
 {
     for (uint32_t i = 0; i < result->appends_count; i++) {

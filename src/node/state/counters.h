@@ -24,6 +24,12 @@ struct stats {
     atomic_uint_fast64_t catchups[NODE_CATCHUP_MODES][NODE_CATCHUP_REASONS];
 };
 
+/* What the process has used since its start. The traffic is that with clients and peers. */
+struct stats_usage {
+    uint64_t cpu_us, disk_bytes, sent_bytes, received_bytes;
+};
+struct stats_usage stats_get_usage(struct node *node); /* Thread: loop */
+
 #define STAT_ADD(node, name, n) atomic_fetch_add_explicit(&(node)->stats.name, (uint64_t)(n), memory_order_relaxed)
 void stat_observe(struct stat_histogram *histogram, uint64_t us);
 /* These functions count the effects of an applied command. Appended messages count only on the leader, so once per

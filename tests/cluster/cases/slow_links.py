@@ -44,7 +44,7 @@ class Return:
     def is_complete(self):
         self.queued = max(self.queued, *(self.cluster.metric(node, "peer_queued_bytes") for node in self.cluster.nodes))
         expect(self.queued < QUEUED_MAX_BYTES, f"{self.queued:.0f} bytes are queued for peers")
-        # A leader whose link is full is degraded. It may hand a slot over, but not in the middle of a catch-up.
+        # A leader with a slow link can be degraded. It may hand a slot over, but not in the middle of a catch-up.
         for node in self.behind.staying:
             expect(LOST_LEADERSHIP not in node.log_text(), f"node {node.id} has lost a slot during a catch-up")
         # Log entries that the node needs after its copy is complete must be kept.

@@ -75,6 +75,11 @@ struct machine {
      * at the readings_until_stall-th reading from now. 0 readings: never. */
     uint64_t readings_until_stall, stall_us;
 
+    /* Parcels leave one after the other at this rate; 0: at once. Each byte that is sent or received costs cpu_us. */
+    uint64_t uplink_bytes_per_ms, uplink_free_us;
+    uint64_t sent_bytes, received_bytes, cpu_us, cpu_us_per_byte;
+    uint64_t disk_bytes; /* that the kernel has counted. Only tests add to it */
+
     uint64_t ballast_bytes; /* 0: there is no ballast file */
     struct buf alarms;      /* owned; the file of alarms */
 

@@ -109,7 +109,13 @@ static const struct parcel *last_slow_install(const struct world *world, node_id
 static uint64_t due_us(struct world *world, const struct parcel *parcel)
 {
     const struct weather *weather = &world->weather;
-    uint64_t ret = world->now_us + world->delay_ms[parcel->from][parcel->to] * 1000;
+    struct machine *sender = &world->machines[parcel->from];
+    uint64_t ret = world->now_us;
+    if (sender->uplink_bytes_per_ms != 0) {
+        ret = MAX(ret, sender->uplink_free_us) + parcel->frame.len * 1000 / sender->uplink_bytes_per_ms;
+        sender->uplink_free_us = ret;
+    }
+    ret += world->delay_ms[parcel->from][parcel->to] * 1000;
     if (weather->delay_ms > 0)
         ret += rng_below(&world->rng, weather->delay_ms) * 1000;
     if (world->slow_installs_ms > 0 && parcel->kind == PARCEL_INSTALL && parcel_body(parcel).data[0] == CHUNK_ROWS) {
@@ -127,6 +133,9 @@ static void post(struct world *world, struct parcel *parcel)
         parcel_free(parcel);
         return;
     }
+    struct machine *sender = &world->machines[parcel->from];
+    sender->sent_bytes += parcel->frame.len;
+    sender->cpu_us += parcel->frame.len * sender->cpu_us_per_byte;
     parcel->due_us = due_us(world, parcel);
     if (!parcel_is_call(parcel) && weather->dup_percent > 0 && rng_below(&world->rng, 100) < weather->dup_percent)
         link_add(world, parcel_copy(parcel));
@@ -198,6 +207,13 @@ static uint64_t face_wall_ms(void *arg)
 {
     const struct machine *machine = arg;
     return (uint64_t)((int64_t)world_true_ms(machine->world) + machine->wall_shift_ms);
+}
+
+static void face_get_usage(void *arg, uint64_t *ret_cpu_us, uint64_t *ret_disk_bytes)
+{
+    const struct machine *machine = arg;
+    *ret_cpu_us = machine->cpu_us;
+    *ret_disk_bytes = machine->disk_bytes;
 }
 
 static uint64_t face_random_u64(void *arg)
@@ -366,8 +382,8 @@ static void face_set_members(void *arg, const struct members *table)
 
 static void face_link_figures(void *arg, struct node_link_stats *ret)
 {
-    (void)arg;
-    *ret = (struct node_link_stats){0};
+    const struct machine *machine = arg;
+    *ret = (struct node_link_stats){.sent_bytes = machine->sent_bytes, .received_bytes = machine->received_bytes};
 }
 
 static bool face_probe(void *arg, uint64_t number, const char *address)
@@ -414,6 +430,7 @@ const struct node_world machine_face = {
     .mono_us = face_mono_us,
     .boot_ms = face_boot_ms,
     .wall_ms = face_wall_ms,
+    .get_usage = face_get_usage,
     .random_u64 = face_random_u64,
     .wake = face_wake,
     .disk_submit = face_disk_submit,
@@ -501,6 +518,8 @@ static void give(struct world *world, struct parcel *parcel)
         assert(has);
         if (parcel->kind >= PARCEL_REQUEST)
             world_note(world, "%llu->%llu %s", LLU(parcel->from), LLU(parcel->to), parcel_name(parcel->kind));
+        machine->received_bytes += parcel->frame.len;
+        machine->cpu_us += parcel->frame.len * machine->cpu_us_per_byte;
         give_frame(machine, parcel->from, &frame);
         frame_reader_done(&reader);
         machine->is_moved = true;

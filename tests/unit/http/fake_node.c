@@ -48,6 +48,7 @@ struct fake_job {
 
 struct node {
     atomic_bool is_slow;
+    atomic_uint_fast64_t client_sent_bytes, client_received_bytes;
     struct mutex lock;
     struct cond wake;
     struct thread loop;
@@ -842,6 +843,12 @@ uint32_t node_feature_level(const struct node *node)
     return 4;
 }
 
+void node_count_traffic(struct node *node, uint64_t sent_bytes, uint64_t received_bytes)
+{
+    node->client_sent_bytes += sent_bytes;
+    node->client_received_bytes += received_bytes;
+}
+
 bool node_is_avoided(const struct node *node)
 {
     (void)node;
@@ -974,8 +981,9 @@ void node_get_overdue(struct node *node, struct node_overdue ret[NODE_WORKS])
 
 void node_get_metrics(struct node *node, struct node_metrics *ret)
 {
-    (void)node;
     memset(ret, 0, sizeof(*ret));
+    ret->client_sent_bytes = node->client_sent_bytes;
+    ret->client_received_bytes = node->client_received_bytes;
 }
 
 /* ---- creation and end ------------------------------------------------------------------------ */

@@ -93,10 +93,9 @@ END_TEST
 
 static uint64_t count_received_bytes(void)
 {
-    uint64_t bytes = 0;
-    for (uint32_t i = 0; i < http->loops_count; i++)
-        bytes += http->loops[i].stats->received_bytes;
-    return bytes;
+    struct node_metrics metrics;
+    node_get_metrics(http_node(&http->shared), &metrics);
+    return metrics.client_received_bytes;
 }
 
 /* Sends a body at about 6 KB/s for two seconds. Returns the status of the reply; 0: none. */
@@ -155,6 +154,11 @@ START_TEST(pauses_in_a_large_body)
         client_close(&client);
     }
     ck_assert_uint_ge(least_ms, STEPS - 1);
+
+    struct node_metrics metrics;
+    node_get_metrics(http_node(&http->shared), &metrics);
+    ck_assert_uint_eq(metrics.client_received_bytes, 5 * BYTES);
+    ck_assert_uint_gt(metrics.client_sent_bytes, 0);
     free(body);
     stop();
 }

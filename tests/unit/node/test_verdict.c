@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The rule for degraded nodes, on measurements that the tests make up. tests/sim/scenarios/health has whole clusters. */
+/* The rule for degraded nodes, mostly on measurements that the tests make up.
+ * tests/sim/scenarios/health has whole clusters. */
 #include "base/rng.h"
+#include "helpers.h"
 #include "node/health/verdict.h"
+#include "store/internal.h"
 #include "unit.h"
 
 Suite *suite_verdict(void);
@@ -16,6 +19,8 @@ struct measured {
     bool has_zones;                   /* and pings_ms are the distances */
     uint16_t added_ms[NODES_MAX + 1]; /* to each ping from or to this node */
     bool is_down[NODES_MAX + 1], is_slow[NODES_MAX + 1];
+    uint16_t work[NODES_MAX + 1][FRAME_WORK_KINDS];
+    struct node_verdict in_force;
 };
 
 static struct frame_delay ping_of(const struct measured *measured, node_id from, node_id to)
@@ -35,12 +40,15 @@ static struct node_verdict verdict_at(const struct measured *measured, node_id s
 {
     struct frame_health reports[NODES_MAX + 1] = {0};
     struct observations seen = {.self = self,
-                                .syncs = {measured->syncs_ms[self], measured->syncs_ms[self]},
-                                .pauses = {measured->pauses_ms[self], measured->pauses_ms[self]},
+                                .in_force = measured->in_force,
+                                .syncs_ms = measured->syncs_ms[self],
+                                .pauses_ms = measured->pauses_ms[self],
                                 .has_zone = measured->has_zones};
     for (node_id id = 1; id <= measured->count; id++) {
         reports[id].syncs_ms = measured->syncs_ms[id];
         reports[id].pauses_ms = measured->pauses_ms[id];
+        for (size_t kind = 0; kind < FRAME_WORK_KINDS; kind++)
+            reports[id].work[kind] = (struct frame_work){measured->work[id][kind], measured->work[id][kind]};
         for (node_id to = 1; to <= measured->count; to++)
             if (to != id)
                 reports[id].links[reports[id].links_count++] =
@@ -50,8 +58,9 @@ static struct node_verdict verdict_at(const struct measured *measured, node_id s
         bool answers = pings.at_least_ms != FRAME_DELAY_MAX_MS;
         if (id != self)
             seen.peers[seen.peers_count++] = (struct observed_peer){
-                id, pings, distance_between(measured, self, id), measured->is_slow[id], answers ? &reports[id] : NULL};
+                id, pings, distance_between(measured, self, id), measured->is_slow[id], answers, &reports[id]};
     }
+    seen.own = reports[self];
     return verdict_of(&seen);
 }
 
@@ -115,8 +124,8 @@ END_TEST
 START_TEST(pauses_count_if_they_are_long_and_only_on_this_node)
 {
     assert_reason(&(struct measured){.count = 3, .pauses_ms = {0, 400, 60, 0}}, 1,
-                  "pauses take 400 ms of a second, 60 ms on the others");
-    assert_reason(&(struct measured){.count = 3, .pauses_ms = {0, 100, 0, 0}}, 1, "well");
+                  "pauses take 400 ms, 60 ms on the others");
+    assert_reason(&(struct measured){.count = 3, .pauses_ms = {0, 90, 0, 0}}, 1, "well");
     assert_reason(&(struct measured){.count = 3, .pauses_ms = {0, 400, 400, 400}}, 1, "well");
 }
 END_TEST
@@ -176,10 +185,118 @@ END_TEST
 
 START_TEST(a_slow_node_stays_slow_while_another_is_down)
 {
-    enum { NEVER = FRAME_DELAY_MAX_MS };
-    struct measured measured = {.count = 3, .syncs_ms = {[1] = 400}, .pings_ms = {[1][2] = NEVER, [2][3] = NEVER}};
+    struct measured measured = {.count = 3, .syncs_ms = {[1] = 400}, .is_down = {[2] = true}};
     ck_assert_int_eq(verdict_at(&measured, 1).cause, NODE_SLOW_SYNCS);
     ck_assert_int_eq(verdict_at(&measured, 3).cause, NODE_WELL);
+}
+END_TEST
+
+START_TEST(two_slower_nodes_have_no_verdict_while_one_is_down)
+{
+    assert_reason(&(struct measured){.count = 3, .syncs_ms = {0, 1, 150, 150}, .is_down = {[2] = true}}, 3, "well");
+}
+END_TEST
+
+START_TEST(a_node_that_is_alone_has_no_verdict)
+{
+    struct measured measured = {.count = 3, .syncs_ms = {[1] = 400}, .is_down = {[2] = true, [3] = true}};
+    assert_reason(&measured, 1, "well");
+}
+END_TEST
+
+static enum fitness fitness_at(const struct measured *measured, node_id self)
+{
+    struct node_verdict verdict = verdict_at(measured, self);
+    return verdict_fitness(&verdict);
+}
+
+START_TEST(a_short_delay_is_no_fault)
+{
+    ck_assert_int_eq(fitness_at(&(struct measured){.count = 3, .syncs_ms = {0, 35, 1, 1}}, 1), FITNESS_SLOWER);
+    ck_assert_int_eq(fitness_at(&(struct measured){.count = 3, .syncs_ms = {0, 100, 1, 1}}, 1), FITNESS_SLOW);
+    ck_assert_int_eq(fitness_at(&(struct measured){.count = 3, .added_ms = {[1] = 99}}, 1), FITNESS_SLOWER);
+    ck_assert_int_eq(fitness_at(&(struct measured){.count = 3, .pings_ms = {[1][2] = 40}}, 1), FITNESS_SLOWER);
+    ck_assert_int_eq(fitness_at(&(struct measured){.count = 3, .pings_ms = {[1][2] = 400}}, 1), FITNESS_BAD_LINK);
+}
+END_TEST
+
+START_TEST(a_delay_counts_only_if_a_faster_peer_works_harder)
+{
+    for (enum frame_work_kind kind = 0; kind < FRAME_WORK_SYNCS; kind++) {
+        struct measured measured = {.count = 5, .added_ms = {[1] = 300}};
+        measured.pauses_ms[1] = 90;
+        measured.work[1][kind] = 50;
+        ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_SLOW);
+
+        measured.work[1][kind] = measured.work[2][kind] = 900;
+        ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_WELL);
+
+        measured.work[2][kind] = 901;
+        ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_SLOW);
+
+        /* A second hot channel fills the queue of that peer. */
+        measured.added_ms[2] = 300;
+        ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_WELL);
+    }
+}
+END_TEST
+
+START_TEST(slow_syncs_count_only_if_a_faster_peer_syncs_as_often)
+{
+    struct measured measured = {.count = 9, .syncs_ms = {0, 40, 40, 40}};
+    for (node_id id = 1; id <= 3; id++)
+        measured.work[id][FRAME_WORK_SYNCS] = 25;
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_WELL);
+
+    measured.syncs_ms[3] = 1;
+    ck_assert_int_eq(fitness_at(&measured, 2), FITNESS_SLOWER);
+}
+END_TEST
+
+START_TEST(cpu_time_explains_no_ping_without_pauses)
+{
+    struct measured measured = {
+        .count = 3, .added_ms = {[1] = 200}, .pauses_ms = {[1] = 5}, .work = {[1][FRAME_WORK_CPU] = 900}};
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_SLOW);
+}
+END_TEST
+
+START_TEST(a_busy_leader_with_a_slow_disk_is_degraded)
+{
+    struct measured measured = {.count = 3, .syncs_ms = {[1] = 200}};
+    measured.work[1][FRAME_WORK_CPU] = measured.work[1][FRAME_WORK_SENT] = 900;
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_SLOW);
+
+    /* But its syncs take that long too if its CPU quota stops it for as long. */
+    measured.added_ms[1] = 150;
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_WELL);
+}
+END_TEST
+
+START_TEST(load_neither_worsens_nor_ends_a_verdict)
+{
+    struct measured measured = {.count = 3, .added_ms = {[1] = 35}};
+    measured.in_force = verdict_at(&measured, 1);
+    measured.work[1][FRAME_WORK_SENT] = 9000;
+    measured.added_ms[1] = 300;
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_SLOWER);
+
+    measured.in_force = (struct node_verdict){.cause = NODE_SLOW_PINGS, .own_ms = 300};
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_SLOW);
+    measured.added_ms[1] = 35;
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_SLOWER);
+}
+END_TEST
+
+/* A leader needs only one follower, so the queue to the other can be much longer. */
+START_TEST(the_queue_of_a_busy_node_is_no_bad_link)
+{
+    struct measured measured = {.count = 3, .pings_ms = {[1][2] = 300}, .work = {[1][FRAME_WORK_SENT] = 9000}};
+    assert_reason(&measured, 1, "well");
+    assert_reason(&measured, 2, "well");
+
+    measured.pings_ms[1][2] = FRAME_DELAY_MAX_MS;
+    ck_assert_int_eq(verdict_at(&measured, 1).cause, NODE_CUT_LINK);
 }
 END_TEST
 
@@ -195,15 +312,135 @@ START_TEST(only_a_minority_is_slow)
                 measured.pings_ms[id][to] = rng_below(&rng, 3) == 0 ? (uint16_t)rng_below(&rng, 1000) : 0;
         }
 
-        uint32_t slow = 0;
+        uint32_t slow_syncs = 0, slow_pings = 0;
         for (node_id id = 1; id <= measured.count; id++) {
             enum node_cause cause = verdict_at(&measured, id).cause;
-            slow += cause == NODE_SLOW_SYNCS || cause == NODE_SLOW_PINGS;
+            slow_syncs += cause == NODE_SLOW_SYNCS;
+            slow_pings += cause == NODE_SLOW_PINGS;
         }
+        uint32_t slow = MAX(slow_syncs, slow_pings);
         ck_assert_uint_lt(2 * slow, measured.count);
         most = MAX(most, slow);
     }
     ck_assert_uint_eq(most, NODES_MAX / 2);
+}
+END_TEST
+
+/* ---- the work that a node measures ------------------------------------------------------------- */
+
+static struct world *world_that_knows_its_pings(void)
+{
+    struct world *world = test_world(3, NULL);
+    ck_assert(world_run(world, 10000));
+    return world;
+}
+
+static enum node_cause cause_at(struct world *world, node_id id)
+{
+    return test_metrics(world, id).verdict.cause;
+}
+
+START_TEST(the_bytes_of_clients_explain_slow_pings)
+{
+    for (int is_upload = 0; is_upload <= 1; is_upload++) {
+        struct world *world = world_that_knows_its_pings();
+        world->delay_ms[1][2] = world->delay_ms[1][3] = 150;
+        for (int second = 0; second < 20; second++) {
+            node_count_traffic(world_node(world, 1), is_upload ? 0 : 1 << 20, is_upload ? 1 << 20 : 0);
+            ck_assert(world_run(world, 1000));
+            ck_assert_int_eq(cause_at(world, 1), NODE_WELL);
+        }
+
+        /* The pings stay slow without the load, so it was a fault after all. */
+        ck_assert(world_run(world, 30000));
+        ck_assert_int_eq(cause_at(world, 1), NODE_SLOW_PINGS);
+        world_free(world);
+    }
+}
+END_TEST
+
+START_TEST(small_bursts_hide_no_slow_network)
+{
+    struct world *world = world_that_knows_its_pings();
+    world->delay_ms[1][2] = world->delay_ms[1][3] = 150;
+    for (int burst = 0; burst < 2; burst++) {
+        node_count_traffic(world_node(world, 1), 1 << 20, 0);
+        ck_assert(world_run(world, 1500));
+    }
+    ck_assert(world_run(world, 5000));
+    ck_assert_int_eq(cause_at(world, 1), NODE_SLOW_PINGS);
+    world_free(world);
+}
+END_TEST
+
+/* Sends a message at node 2 in each of so many seconds. The kernel counts other bytes for node 1, as of a flush. */
+static void send_beside_bytes(struct world *world, int seconds, uint64_t bytes_per_s)
+{
+    for (int second = 0; second < seconds; second++) {
+        uint64_t end_us = world->now_us + 1000000;
+        world->machines[1].disk_bytes += bytes_per_s;
+        (void)test_send(world, 2, "x");
+        ck_assert(world_run(world, (end_us - MIN(end_us, world->now_us)) / 1000));
+    }
+}
+
+START_TEST(bytes_explain_a_slow_disk_only_while_they_last)
+{
+    struct world *world = world_that_knows_its_pings();
+    world->machines[1].slow_ms = 150;
+    send_beside_bytes(world, 20, 8 << 20);
+    ck_assert_int_eq(cause_at(world, 1), NODE_WELL);
+
+    send_beside_bytes(world, 10, 0);
+    ck_assert_int_eq(cause_at(world, 1), NODE_SLOW_SYNCS);
+
+    /* The cluster has recovered, and writes much again. */
+    send_beside_bytes(world, 60, 8 << 20);
+    ck_assert_int_eq(cause_at(world, 1), NODE_SLOW_SYNCS);
+    world_free(world);
+}
+END_TEST
+
+/* Returns the verdict of a node whose disk does so many reads in each second, of 50 ms each. */
+static enum node_cause cause_after_reads(uint64_t count)
+{
+    struct world *world = world_that_knows_its_pings();
+    struct engine *engine = world->machines[1].store->engine;
+    for (int second = 0; second < 10; second++) {
+        engine->file_reads += count;
+        engine->file_reads_us += count * 50000;
+        ck_assert(world_run(world, 1000));
+    }
+    enum node_cause ret = cause_at(world, 1);
+    world_free(world);
+    return ret;
+}
+
+START_TEST(many_reads_explain_slow_reads)
+{
+    ck_assert_int_eq(cause_after_reads(20), NODE_SLOW_READS);
+    ck_assert_int_eq(cause_after_reads(100), NODE_WELL);
+}
+END_TEST
+
+/* The period of a CPU quota is as long as a tick, so in some phases no tick meets a pause. */
+START_TEST(a_busy_loop_sees_pauses_in_every_phase)
+{
+    for (uint64_t phase_ms = 0; phase_ms < 100; phase_ms += 10) {
+        struct world *world = world_that_knows_its_pings();
+        struct machine *machine = &world->machines[1];
+        world->delay_ms[1][2] = world->delay_ms[1][3] = 70; /* its pings also wait for the next period */
+        ck_assert(world_run(world, phase_ms));
+        for (int period = 0; period < 150; period++) {
+            machine->cpu_us += 20000;
+            machine->is_paused = true;
+            ck_assert(world_run(world, 80));
+            machine->is_paused = false;
+            ck_assert(world_run(world, 20));
+        }
+        ck_assert_int_eq(cause_at(world, 1), NODE_WELL);
+        world_free(world);
+    }
 }
 END_TEST
 
@@ -214,5 +451,12 @@ Suite *suite_verdict(void)
                       slow_links_of_one_node_are_blamed_on_that_node_alone, the_links_of_an_unsound_node_are_not_blamed,
                       every_cut_with_a_way_around_it_is_noticed, a_slow_node_stays_slow_while_another_is_down,
                       only_a_minority_is_slow, a_far_node_excuses_no_slow_disk, no_node_is_slow_because_of_distances,
-                      pauses_count_if_they_are_long_and_only_on_this_node);
+                      pauses_count_if_they_are_long_and_only_on_this_node,
+                      two_slower_nodes_have_no_verdict_while_one_is_down, a_node_that_is_alone_has_no_verdict,
+                      a_short_delay_is_no_fault, a_delay_counts_only_if_a_faster_peer_works_harder,
+                      a_busy_leader_with_a_slow_disk_is_degraded, load_neither_worsens_nor_ends_a_verdict,
+                      the_queue_of_a_busy_node_is_no_bad_link, cpu_time_explains_no_ping_without_pauses,
+                      slow_syncs_count_only_if_a_faster_peer_syncs_as_often, small_bursts_hide_no_slow_network,
+                      bytes_explain_a_slow_disk_only_while_they_last, the_bytes_of_clients_explain_slow_pings,
+                      many_reads_explain_slow_reads, a_busy_loop_sees_pauses_in_every_phase);
 }
