@@ -9,8 +9,9 @@ that repeats no request. A CASE is the beginning of a name below. `killed` is ad
 
 {cases}
 
-A case takes a little over a minute, and all take about 20 minutes on two cores. The data is in /dev/shm, because
-clusters that share a disk delay each other's syncs; for a real disk, set TMPDIR and --jobs 1.
+Most cases take a little over a minute, and all take about 45 minutes on two cores. The hot channels and the full disk
+need root. The data is in /dev/shm, because clusters that share a disk delay each other's syncs; for a real disk, set
+TMPDIR and --jobs 1.
 
 Prints each target, and exits with 1 if one is missed, or if the machine is too busy to tell. A run of all cases writes
 its section of docs/benchmarks.md; others write a page only with --output.
@@ -36,15 +37,17 @@ from tests import lib
 
 from . import compare, sick_page
 from .nodes import machine
-from .sick_systems import CLIENTS, RATE, TIMEOUT, Etcd, Lethe, Load
+from .sick_systems import CLIENTS, RATE, TIMEOUT, Etcd, Lethe, Load, WiredLethe
 
 SICK = 1  # the id of the node with the fault
 SECONDS_BEFORE = 5  # of load before the fault
 SECONDS = 54  # of the fault
+HOT_SECONDS = 420  # in which a probation would have grown to its limit
 SETTLED_PART = 30 / SECONDS  # of the fault, after which the cluster must have got over it
 
 
 # ---- the faults: each gets the system and the time at which the case ends ------------------------
+# One that makes requests of its own may return how many of them have failed.
 def kill(system, _end):
     system.process(SICK).kill()
 
@@ -77,8 +80,22 @@ def all_syncs_slow(system, _end):
         system.delay_syncs(node_id, 0.2)
 
 
+def time_until(end):
+    return f"{math.ceil(end - time.monotonic())}s"
+
+
 def overload(system, end):
-    system.cluster.load("single", "-c", 4096, "-d", f"{math.ceil(end - time.monotonic())}s")
+    system.cluster.load("single", "-c", 4096, "-d", time_until(end))
+
+
+def hot_network(system, end):
+    system.limit_uplinks("30mbit")
+    return system.load_directly("raw", "-s", "128KiB", "-c", 4, "--channels", 1, "-d", time_until(end))
+
+
+def hot_cpu(system, end):
+    system.limit_cpu(0.15)
+    return system.load_directly("single", "-c", 64, "--channels", 1, "-d", time_until(end))
 
 
 def purge_and_backup(system, end):
@@ -95,9 +112,21 @@ def purge_and_backup(system, end):
 def rolling_restart(system, _end):
     for node in system.cluster.nodes:
         node.wait_ready(path="/readyz?maintenance=1")
+        system.restarting = node.id
         lib.equal(node.stop(), 0, "the exit code")
         node.start(system.wrapper(node.id)).wait_ready(path="/readyz")
         time.sleep(3)
+    system.restarting = None
+
+
+def unequal_disks(slow_ids):
+    def fault(system, end):
+        for node_id in system.ids:
+            system.delay_syncs(node_id, 0.035 if node_id in slow_ids(system.ids) else 0.001)
+        time.sleep(0.3 * (end - time.monotonic()))
+        rolling_restart(system, end)
+
+    return fault
 
 
 def links_of_sick(ids):
@@ -113,6 +142,9 @@ class Case:
     has_etcd: bool = True
     is_heavy: bool = False  # it would disturb other cases, so it runs alone
     moves_allowed: int = 1  # of one slot, for the target "calm"
+    own_ms: int = 0  # for the target "fast": the node stays ready, and a request to it may meet this delay twice
+    system: type = Lethe
+    seconds: int = SECONDS
 
 
 def calm(title, fault, **more):
@@ -122,12 +154,13 @@ def calm(title, fault, **more):
 CASES = {
     "well": Case("no fault", None, lambda _system, _end: None),
     "killed": Case("killed", None, kill),
-    **{f"syncs-{ms}ms": Case(f"syncs take {ms:,} ms", "fast", slow_syncs(ms / 1000)) for ms in (50, 200, 1000)},
+    "syncs-50ms": Case("syncs take 50 ms", "fast", slow_syncs(0.05), own_ms=50),
+    **{f"syncs-{ms}ms": Case(f"syncs take {ms:,} ms", "fast", slow_syncs(ms / 1000)) for ms in (200, 1000)},
     **{
         f"trips-{ms}ms": Case(f"round trips take {ms} ms", "fast", slow_links(ms / 1000), links_of_sick)
         for ms in (100, 600)
     },
-    "processor": Case("runs for 10 ms of every 100", "fast", freezes(0.09, 0.01)),
+    "processor": Case("runs for 10 ms of every 100", "fast", freezes(0.09, 0.01), own_ms=90),
     "freezes": Case("freezes for 4 s of every 12", "fast", freezes(4, 8)),
     "cut": Case(
         "cannot reach one other node",
@@ -143,6 +176,14 @@ CASES = {
     "purge-backup": calm("purges and backups", purge_and_backup),
     # Each of the three replicas of a slot may hand it over, and get it back.
     "restart": calm("a rolling restart", rolling_restart, moves_allowed=6),
+    "hot-network": Case(
+        "one channel fills 30 Mbit/s", "unjudged", hot_network, has_etcd=False, system=WiredLethe, seconds=HOT_SECONDS
+    ),
+    "hot-cpu": Case("one channel exhausts a CPU quota", "unjudged", hot_cpu, has_etcd=False, seconds=HOT_SECONDS),
+    "unequal-one": Case("one node's syncs take 35 ms", "ready", unequal_disks(lambda ids: ids[:1]), has_etcd=False),
+    "unequal-most": Case(
+        "most nodes' syncs take 35 ms", "ready", unequal_disks(lambda ids: ids[len(ids) // 2 :]), has_etcd=False
+    ),
 }
 
 
@@ -155,6 +196,11 @@ def watch_leaders(system, is_over):
             seen.append((time.monotonic(), system.leaders()))
     lib.check(seen, "no node has named the leaders")
     return seen
+
+
+def watch_probes(system, is_over):
+    """Probes all nodes about once a second. Returns how many probes have failed."""
+    return sum(system.count_unready() for _ in iter(lambda: is_over.wait(1), True))
 
 
 def leader_figures(seen, begin):
@@ -188,7 +234,8 @@ def request_figures(results, begin, counted_from):
 
 def measure(name, build, count, options):
     case, is_over = CASES[name], threading.Event()
-    with (Etcd if build == "etcd" else Lethe)(count, case.links(range(1, count + 1))) as system:
+    seconds, probes_nodes = options.seconds or case.seconds, case.target in sick_page.HARMLESS
+    with (Etcd if build == "etcd" else case.system)(count, case.links(range(1, count + 1))) as system:
         if options.logs:
             system.callback(system.save_logs, os.path.join(options.logs, f"{name}-{build}-{count}"))
         system.start({"lethe": lib.LETHED, "other": options.against, "etcd": "etcd"}[build])
@@ -196,15 +243,22 @@ def measure(name, build, count, options):
         with concurrent.futures.ThreadPoolExecutor() as threads:
             loading = threads.submit(asyncio.run, load.run(begin - SECONDS_BEFORE, is_over.is_set))
             watching = threads.submit(watch_leaders, system, is_over)
+            probing = threads.submit(watch_probes, system, is_over) if probes_nodes else None
             try:
                 time.sleep(SECONDS_BEFORE)
-                case.fault(system, begin + options.seconds)
-                time.sleep(max(0, begin + options.seconds - time.monotonic()))
+                failed_beside = case.fault(system, begin + seconds) or 0
+                time.sleep(max(0, begin + seconds - time.monotonic()))
             finally:
                 is_over.set()
         loading.result()
-    counted_from = 0 if case.target == "calm" else SETTLED_PART * options.seconds
-    return {**request_figures(load.results, begin, counted_from), **leader_figures(watching.result(), begin)}
+        counted_from = SETTLED_PART * seconds if case.target in (None, "fast", "serves") else 0
+        figures = {**request_figures(load.results, begin, counted_from), **leader_figures(watching.result(), begin)}
+        figures["failed"] += failed_beside
+        if probes_nodes:
+            figures["unready"] = probing.result()
+            figures["alarms"] = system.count_logged("this node is degraded")
+            figures["verdicts"] = system.count_logged("lead if they can")
+    return figures
 
 
 # ---- all runs ------------------------------------------------------------------------------------
@@ -243,7 +297,7 @@ def parse_options():
     parser.add_argument("--only", default="lethe,etcd", type=lambda text: text.split(","))
     parser.add_argument("--against", type=os.path.abspath, help="the lethed of another build, beside its lethectl")
     parser.add_argument("--jobs", type=int, default=2 * os.cpu_count(), help="cases at once (default: 2 for each core)")
-    parser.add_argument("--seconds", type=int, default=SECONDS, help=f"length of a fault (default: {SECONDS})")
+    parser.add_argument("--seconds", type=int, help=f"length of a fault (default: {SECONDS}, or {HOT_SECONDS})")
     parser.add_argument("--logs", help="keep the logs of the nodes and of the proxy in this folder")
     parser.add_argument("--output", help="the page to write")
     options = parser.parse_args()
@@ -276,10 +330,11 @@ def main():
         "rate": RATE,
         "timeout_s": TIMEOUT,
         "seconds_before": SECONDS_BEFORE,
-        "seconds": options.seconds,
-        "settled_s": round(SETTLED_PART * options.seconds),
+        "seconds": options.seconds or SECONDS,
+        "hot_seconds": options.seconds or HOT_SECONDS,
+        "settled_s": round(SETTLED_PART * (options.seconds or SECONDS)),
         "cases": [
-            {"name": name, "title": case.title, "target": case.target, "moves_allowed": case.moves_allowed}
+            {"name": name, **{key: getattr(case, key) for key in ("title", "target", "moves_allowed", "own_ms")}}
             for name, case in CASES.items()
             if name in names
         ],
@@ -288,7 +343,7 @@ def main():
     print("", *sick_page.target_lines(report), sep="\n")
     if len(runs) < len(planned) or any(sick_page.is_too_busy(report, run) for run in runs):
         return 1
-    is_whole = (options.cases, options.nodes, options.seconds) == ([], [3, 5], SECONDS) and len(options.only) == 2
+    is_whole = (options.cases, options.nodes, options.seconds) == ([], [3, 5], None) and len(options.only) == 2
     if options.output or is_whole:
         compare.save(options.output or compare.PAGE, {"sick": report})
     return int(any(sick_page.verdict(report, run)[1] is False for run in runs))

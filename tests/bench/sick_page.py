@@ -7,6 +7,7 @@ import textwrap
 IMAGE = os.path.join("images", "sick-node.svg")  # from the folder of the page
 LINES = {("etcd", 3): "#d55e00", ("lethe", 5): "#56b4e9", ("lethe", 3): "#003f7f"}  # the last one is on top
 MAX_BASE_MS = 15  # if the p90 with a killed node is higher, three times as much would hide a sick one
+HARMLESS = ("unjudged", "ready")  # the targets of cases in which no node may fail a probe
 PANEL_WIDTH, PANEL_HEIGHT, LEGEND_HEIGHT = 420, 170, 56
 
 
@@ -31,6 +32,10 @@ def verdict(report, run):
     if run["build"] != "lethe" or not case["target"]:
         return "", None
 
+    if case["target"] in HARMLESS:
+        names = ("failed", "unready", "alarms", *("verdicts", "moves") * (case["target"] == "unjudged"))
+        return ", ".join(f"{run[name]} {name}" for name in names) + ", must be 0", not any(map(run.get, names))
+
     serves = run["failed"] < 0.01 * run["requests"]
     if case["target"] == "serves":
         return "under 1 % fail", serves
@@ -39,7 +44,7 @@ def verdict(report, run):
             return "needs the case 'killed'", None
         if is_too_busy(report, run):
             return "NOT JUDGED: the machine is too busy; try fewer --jobs", None
-        limit = 3 * killed["p90_ms"] + 10
+        limit = 3 * killed["p90_ms"] + 10 + 2 * case["own_ms"]
         return f"p90 at most {limit:.1f} ms, under 1 % fail", serves and run["p90_ms"] <= limit
 
     target, is_calm = f"moves of one slot at most {case['moves_allowed']}", run["most_moves"] <= case["moves_allowed"]
@@ -97,7 +102,8 @@ def fault_lines(report, cases):
             f"One node gets a fault for {report['seconds']} seconds. In etcd, that node is the leader. The table shows"
             f" the time within which nine of ten requests were answered (p90), from {report['settled_s']} seconds after"
             " the fault began. The target is at most three times the p90 with that node killed, plus 10 ms, and that"
-            " under 1 % of the requests fail. If another node is killed too, only the failures count."
+            " under 1 % of the requests fail. If another node is killed too, only the failures count. A node with"
+            " a delay of under 100 ms stays ready, so it may add twice its delay."
         ),
         *table(report, cases, "the node", columns, time_cell),
         f"![The p90 of each second, for each fault]({IMAGE})",
@@ -119,9 +125,26 @@ def calm_lines(report, cases):
     ]
 
 
+def harmless_lines(report, cases):
+    def cell(run):
+        return f"{run['verdicts']}; {run['alarms']}; {run['unready']}; {run['failed']}; {run['moves']}"
+
+    return [
+        *paragraph(
+            f"In the next cases, one channel gets all the sends that its leader can take, for {report['hot_seconds']}"
+            " seconds. Or the disks are unequal, with 1 ms for the other syncs, and the nodes restart in turn. The"
+            " table shows the verdicts; the alarms; the failed probes of nodes that did not restart; the failed"
+            " requests; and"
+            " the moves of leaders. With a hot channel, all must be 0. With unequal disks, the middle three must."
+        ),
+        *table(report, cases, "case", {f"{nodes} nodes": ("lethe", nodes) for nodes in (3, 5)}, cell),
+    ]
+
+
 def page_lines(report, folder):
     """Also writes the image, below the folder of the page."""
-    faults = [case for case in report["cases"] if case["target"] != "calm"]
+    faults = [case for case in report["cases"] if case["target"] not in ("calm", *HARMLESS)]
+    harmless = [case for case in report["cases"] if case["target"] in HARMLESS]
     calm = [case for case in report["cases"] if case["target"] == "calm"]
     os.makedirs(os.path.dirname(os.path.join(folder, IMAGE)), exist_ok=True)
     with open(os.path.join(folder, IMAGE), "w", encoding="utf8") as file:
@@ -138,6 +161,7 @@ def page_lines(report, folder):
         ),
         *(fault_lines(report, faults) if faults else []),
         *(calm_lines(report, calm) if calm else []),
+        *(harmless_lines(report, harmless) if harmless else []),
     ]
 
 

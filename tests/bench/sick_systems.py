@@ -12,9 +12,12 @@ import shutil
 import signal
 import tempfile
 import time
+import types
 
 from tests import lib
+from tests.lib import cgroup
 from tests.lib.guides import blocks_of
+from tests.lib.netns import PREFIX, Network
 from tests.lib.preload import SharedNumbers
 from tests.lib.proxy import Proxy
 
@@ -26,12 +29,13 @@ CHANNELS = 256
 RATE = 80  # requests a second; every second one is a send
 TIMEOUT = 10  # seconds after which a request has failed
 PAYLOAD = "x" * 128
+PROBE = "/readyz?exclude=leaders"  # the readiness probe of conf/kubernetes
 
 
-def proxy_configuration(port, node_ports):
+def proxy_configuration(port, addresses):
     """The configuration in the guide, for these nodes and without TLS."""
     text = re.search(r"<<END\n(.*?)^END", blocks_of("proxy.md", "sh")[0], re.M | re.S)[1]
-    servers = "".join(f"    server db{i} 127.0.0.1:{one}\n" for i, one in node_ports.items())
+    servers = "".join(f"    server db{i} {one}\n" for i, one in addresses.items())
     for pattern, replacement in (
         (r"(    server .*\n)+", servers),
         (r"bind .*", f"bind 127.0.0.1:{port}"),
@@ -54,6 +58,13 @@ class System(contextlib.ExitStack):
         self.folder = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory(prefix="lethe-sick-")))
         self.sync_delays = {i: SharedNumbers(self.folder / f"sync-delay-{i}", 1) for i in self.ids}
         self.port = lib.free_port()
+        self.context = types.SimpleNamespace(undo=[])  # for the faults of tests/lib, which end after the nodes
+        self.callback(lambda: [undo() for undo in reversed(self.context.undo)])
+        self.restarting = None  # the id of a node
+
+    def address(self, node_id, port):
+        """Where HAProxy finds a node."""
+        return f"127.0.0.1:{self.relay.ports.get((CLIENTS, node_id), port)}"
 
     def wrapper(self, node_id):
         return SLOW_SYNCS, self.sync_delays[node_id].path
@@ -63,7 +74,7 @@ class System(contextlib.ExitStack):
         self.callback(self.relay.close)
 
     def start_proxy(self, ports, ready="/readyz", alive="/livez"):
-        text = proxy_configuration(self.port, {i: self.relay.ports.get((CLIENTS, i), ports[i]) for i in self.ids})
+        text = proxy_configuration(self.port, {i: self.address(i, ports[i]) for i in self.ids})
         (self.folder / "haproxy.cfg").write_text(text.replace("/readyz", ready).replace("/livez", alive))
         self.enter_context(
             lib.background(["haproxy", "-db", "-f", "haproxy.cfg"], self.folder / "proxy.log", self.folder)
@@ -98,18 +109,15 @@ class Lethe(System):
         self.lethectl = os.path.join(os.path.dirname(program), "lethectl")
         self.cluster = cluster = Nodes("--log-level=info", program=program, count=len(self.ids))
         self.push(cluster)
-        http_ports, peer_ports = {node.id: node.port for node in cluster.nodes}, cluster.founder_ports
-        self.start_relay({(a, b): (http_ports if a == CLIENTS else peer_ports)[b] for a, b in self.links})
+        self.connect_nodes()
         for node in cluster.nodes:
-            ports = {i: self.relay.ports.get((node.id, i), peer_ports[i]) for i in self.ids}
-            node.settings["cluster"]["members"] = [f"{i}@127.0.0.1:{port}" for i, port in ports.items()]
             node.write_config()
             node.log_path = str(self.folder / f"{node.id}.log")
             node.start(self.wrapper(node.id))
         for node in cluster.nodes:
             node.wait_ready(path="/readyz")
         cluster.wait_spread()
-        self.start_proxy(http_ports)
+        self.start_proxy({node.id: node.port for node in cluster.nodes})
 
         def have_settled():
             before = self.leaders()
@@ -117,6 +125,32 @@ class Lethe(System):
             return before == self.leaders()
 
         lib.wait_until(have_settled, 120, "the leaders stay")
+
+    def connect_nodes(self):
+        http_ports, peer_ports = {node.id: node.port for node in self.cluster.nodes}, self.cluster.founder_ports
+        self.start_relay({(a, b): (http_ports if a == CLIENTS else peer_ports)[b] for a, b in self.links})
+        for node in self.cluster.nodes:
+            ports = {i: self.relay.ports.get((node.id, i), peer_ports[i]) for i in self.ids}
+            node.settings["cluster"]["members"] = [f"{i}@127.0.0.1:{port}" for i, port in ports.items()]
+
+    def limit_cpu(self, cores):
+        for node in self.cluster.nodes:
+            cgroup.limit_cpu(self.context, node, cores)
+
+    def load_directly(self, *flags):
+        """Runs lethe-bench without the proxy. Returns how many of its requests have failed."""
+        servers = ",".join(self.address(node.id, node.port) for node in self.cluster.nodes)
+        result = self.cluster.load(*flags, servers=servers)
+        return sum(result[outcome] for outcome in ("refused", "unknown", "failed", "broken"))
+
+    def count_unready(self):
+        """Returns how many nodes fail the probe, apart from one that restarts."""
+        restarting = self.restarting
+        unready = [node.id for node in self.cluster.nodes if not node.is_ready(PROBE)]
+        return len(set(unready) - {restarting, self.restarting})
+
+    def count_logged(self, text):
+        return sum(node.log_text().count(text) for node in self.cluster.nodes)
 
     def process(self, node_id):
         return self.cluster.node(node_id).process
@@ -134,6 +168,26 @@ class Lethe(System):
 
     def ctl(self, *words):
         lib.run([self.lethectl, *words], 300, cwd=self.folder, LETHE_SERVER=self.cluster.servers())
+
+
+class WiredLethe(Lethe):
+    """Each node has a network of its own. The calling thread and what it starts move to that of the switch."""
+
+    def connect_nodes(self):
+        self.network = Network(self.context, self.cluster)
+        self.network.switch.run(f"ip address add {PREFIX}254/24 dev bridge")
+        self.network.switch.run("ip link set lo up")
+        self.enter_context(self.network.switch.as_home())
+        for node in self.cluster.nodes:
+            node.settings["http"]["listen"] = f"0.0.0.0:{node.port}"
+
+    def limit_uplinks(self, rate):
+        for node in self.cluster.nodes:
+            node.network.run("ip link set eth0 gso_max_segs 64")
+            node.network.run(f"tc qdisc replace dev eth0 root tbf rate {rate} burst 128kb latency 5ms")
+
+    def address(self, node_id, port):
+        return f"{PREFIX}{node_id}:{port}"
 
 
 class Etcd(System):

@@ -6,6 +6,7 @@ The network of the machine is not changed. Needs root.
 The namespaces have no names. They exist as long as this process holds them open or a node runs in them,
 so parallel runs do not conflict, and nothing remains when a run is killed.
 """
+import contextlib
 import ctypes
 import os
 import shutil
@@ -55,6 +56,18 @@ class Namespace:
 
     def __exit__(self, *_):
         call(LIBC.setns, HOME, CLONE_NEWNET)
+
+    @contextlib.contextmanager
+    def as_home(self):
+        """Like a `with` block, but the blocks of other networks inside it, on any thread, return to this one."""
+        global HOME
+        HOME, first = self.handle, HOME
+        try:
+            call(LIBC.setns, HOME, CLONE_NEWNET)
+            yield
+        finally:
+            HOME = first
+            call(LIBC.setns, HOME, CLONE_NEWNET)
 
     def run(self, command, text=None):
         """Runs a command and returns its output."""

@@ -8,7 +8,8 @@ import os
 import socket
 import time
 
-from tests.lib import JSON, NO_REPLY, PATIENCE, Skip, check, wait_until
+from tests.lib import JSON, NO_REPLY, PATIENCE, check, wait_until
+from tests.lib.cgroup import limit_memory
 
 TITLE = "the largest requests get no node with 256 MiB killed"
 CI_SECONDS = 0
@@ -18,37 +19,6 @@ CLIENTS = 64
 SLOW = 5 * PATIENCE  # the jobs that run at one time write hundreds of MB
 SUCCESS = (200, 201, 202)
 ROOMS = [f"/v1/channels/2/room-{number}" for number in range(CLIENTS)]
-
-
-def write(path, value):
-    with open(path, "w", encoding="ascii") as file:
-        file.write(str(value))
-
-
-def make_group(context, name):
-    """A group below that of this process with cgroup v1. With v2, a group that has processes has no limited
-    children."""
-    with open("/proc/self/cgroup", encoding="ascii") as file:
-        groups = dict(line.strip().split(":", 2)[1:] for line in file)
-    if "memory" in groups:
-        parent, limits = "/sys/fs/cgroup/memory" + groups["memory"], {
-            "memory.limit_in_bytes": LIMIT,
-            "memory.swappiness": 0,
-        }
-    else:
-        parent, limits = "/sys/fs/cgroup" + os.path.dirname(groups.get("", "/")), {
-            "memory.max": LIMIT,
-            "memory.swap.max": 0,
-        }
-    path = f"{parent}/lethe-test-{os.getpid()}-{name}"
-    try:
-        os.mkdir(path)
-        context.undo.append(lambda: os.rmdir(path))
-        for file, value in limits.items():
-            write(f"{path}/{file}", value)
-    except OSError as fault:
-        raise Skip(f"cannot make a control group, which needs root: {fault}") from None
-    return path
 
 
 def private_mib(node):
@@ -89,7 +59,7 @@ def crowd(context, nodes, name, method, target_of, body=None, headers=None, clie
 
 def start_limited(context, nodes):
     for node in nodes:
-        group = make_group(context, f"{node.port}-{node.boot}")
+        group = limit_memory(context, f"{node.port}-{node.boot}", LIMIT)
         node.start(["sh", "-c", 'echo $$ > "$0" && exec "$@"', group + "/cgroup.procs"])
     for node in nodes:
         node.wait_ready(SLOW)

@@ -17,9 +17,10 @@ import socket
 from tests.lib import BUILD, JSON, LETHED, check, equal
 from tests.lib import run as run_program
 from tests.lib import wait_job, wait_until
+from tests.lib.cgroup import write
 from tests.lib.processes import processor_seconds
 
-from .memory_limit import SLOW, private_mib, start_limited, write
+from .memory_limit import SLOW, private_mib, start_limited
 
 TITLE = "a limited token cannot end a node with 256 MiB, on any route"
 CI_SECONDS = 0
