@@ -111,11 +111,9 @@ static void restart_process(char **argv)
 /* The node calls this when it cannot continue. Ends the process, or restarts it. arg is argv. May run on any thread. */
 static void on_fatal(enum err err, const char *text, void *arg)
 {
-    /* ERR_REOPEN: the store has met a damaged file, and refuses all writes until it is opened again. The new process
-     * does that. */
+    /* ERR_REOPEN: the store refuses all writes until it is opened again. The new process does that. */
     if (err == ERR_REOPEN) {
-        log_error("lethed", "a table is damaged: restarting the process without compactions", "detail=%s",
-                  LOG_QUOTED(text));
+        log_error("lethed", "restarting the process to open the database again", "detail=%s", LOG_QUOTED(text));
         restart_process(arg);
     }
 

@@ -74,7 +74,7 @@
     X(INTERNAL, "internal", BROKEN, "an internal error of the server")                                                 \
     X(CORRUPT, "corrupt", BROKEN, "stored data fails its checksum")                                                    \
     X(DISK_FAILED, "disk_failed", BROKEN, "the disk failed: the outcome is unknown")                                   \
-    X(REOPEN, "reopen", BROKEN, "a table of the database is damaged: the database must be reopened")                   \
+    X(REOPEN, "reopen", BROKEN, "the database accepts no writes until it is opened again")                             \
     X(WRONG_IDENTITY, "wrong_identity", BROKEN, "the data belongs to another node or cluster")                         \
     X(WRONG_FORMAT, "wrong_format", BROKEN, "the data has a format this version does not know")                        \
     X(LOG_TOO_SHORT, "log_too_short", BROKEN, "the log ends before the last entry that this node acknowledged")        \

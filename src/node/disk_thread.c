@@ -11,6 +11,7 @@
 #include "node/limits.h"
 #include "node/state/node_state.h"
 #include "sys/failpoint.h"
+#include "sys/log.h"
 #include "wire/command.h"
 
 /* The loop may run batches below this size itself. For larger batches, the cost of waking the disk thread is
@@ -453,6 +454,13 @@ static enum err run_upkeep_part(struct node_disk_batch *batch, struct why *why)
     return store_poll(batch->node->store, why);
 }
 
+static void log_store_error(struct node *node)
+{
+    struct why why;
+    if (store_take_error(node->store, &why))
+        log_warn("node", "RocksDB reports an error", "detail=%s", LOG_QUOTED(why.text));
+}
+
 bool node_disk_is_short(const struct node_disk_batch *batch)
 {
     if (batch->has_install || rewrites_log(&batch->write) || batch->apply.reads_log)
@@ -469,6 +477,7 @@ bool node_disk_run(struct node_disk_batch *batch)
     /* After a failed part, the later parts do nothing, but each of them is still reported to the loop. */
     if (!batch->has_failed) {
         store_count_reads(&batch->node->disk->batch_reads);
+        store_on_full_disk(space_pause, batch->node);
         switch ((enum node_disk_part)part) {
         case NODE_DISK_INSTALL:
             batch->err[part] = run_install_part(batch, why);
@@ -485,7 +494,9 @@ bool node_disk_run(struct node_disk_batch *batch)
         case NODE_DISK_PARTS:
             break;
         }
+        store_on_full_disk(NULL, NULL);
         store_count_reads(NULL);
+        log_store_error(batch->node);
         batch->has_failed = batch->err[part] != OK;
     }
 

@@ -99,6 +99,10 @@ struct node_world {
      *         others         the file system does not support it */
     enum err (*set_ballast)(void *arg, uint64_t bytes, struct why *why);
 
+    /* Sleeps for a moment, because a write waits for disk space. Returns false if it must fail instead: the process is
+     * stopping, or this world cannot sleep. Thread: disk */
+    bool (*wait_for_space)(void *arg);
+
     /* Called once if the node cannot continue, for example after a failed write. The process must end.
      * The node does nothing after this call. Thread: loop */
     void (*fatal)(void *arg, enum err err, const char *text);

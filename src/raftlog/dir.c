@@ -100,6 +100,8 @@ static enum err dir_remove(struct raftlog_files *files, uint32_t number, struct 
     char *path = path_of(files, number);
     enum err err = file_remove_tree(path, why);
     free(path);
+    if (err == ERR_DISK_FULL) /* that code would tell the caller of raftlog_write that nothing is written */
+        return ERR_DISK_FAILED;
     return err == OK ? file_sync_dir(CONTAINER_OF(files, struct raftlog_dir, files)->path, why) : err;
 }
 

@@ -607,10 +607,17 @@ enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sy
 {
     assert(!log->read_only);
     mutex_lock(&log->write_lock);
-    log->move_budget_bytes += (int64_t)batch->records.len;
+    size_t len = batch->records.len;
+    uint32_t count = batch->count;
     enum err err = write_locked(log, batch, sync, why);
+    if (err == ERR_DISK_FULL) { /* prepare_segment has failed: take back the END record */
+        batch->records.len = len;
+        batch->count = count;
+    } else {
+        log->move_budget_bytes += (int64_t)len;
+        raftlog_batch_clear(batch);
+    }
     mutex_unlock(&log->write_lock);
-    raftlog_batch_clear(batch);
     return err;
 }
 
@@ -802,8 +809,11 @@ enum err raftlog_preallocate(struct raftlog *log, uint64_t bytes, uint64_t *ret_
         err = reserve_segment(log, &move, bytes, why);
 
     *ret_bytes = bytes;
-    if (move.is_disk_full)
+    if (move.is_disk_full) {
         *ret_bytes = fits_in_last_segment(log, 0) ? last_segment(log)->bytes - log->end - SEAL_BYTES : 0;
+        if (can_extend_spare(log, bytes))
+            err = why_set(why, ERR_DISK_FULL, "cannot allocate the next file of the Raft log");
+    }
     mutex_unlock(&log->write_lock);
     return err;
 }

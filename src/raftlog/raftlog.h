@@ -67,13 +67,16 @@ void raftlog_put_base(struct raftlog_batch *batch, uint32_t slot, uint64_t index
 /* Removes all entries of the slot. Its next entry will have index + 1. */
 void raftlog_put_reset(struct raftlog_batch *batch, uint32_t slot, uint64_t index, uint64_t term);
 
-/* Writes the batch atomically, and empties it, also on failure. With sync, this write and all earlier ones are
- * durable when it returns. To sync without writing, pass an empty batch.
- * Errors: ERR_DISK_FAILED, ERR_DISK_FULL  the result is unknown: write nothing more */
+/* Writes the batch atomically, and empties it. With sync, this write and all earlier ones are durable when it returns.
+ * To sync without writing, pass an empty batch.
+ * Errors: ERR_DISK_FULL    there is no space for the next file; the log and the batch are unchanged
+ *         ERR_DISK_FAILED  the result is unknown: write nothing more */
 MUST_USE enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sync, struct why *why);
 
 /* Allocates the next file in advance if fewer than `bytes` fit into the current one, unless the disk is nearly full.
- * Sets *ret_bytes to how many of these bytes can then be written without any free space. Errors: as raftlog_write */
+ * Sets *ret_bytes to how many of these bytes can then be written without any free space.
+ * Errors: ERR_DISK_FULL  the file system has refused space that it reports as free; *ret_bytes is set
+ *         otherwise as raftlog_write */
 MUST_USE enum err raftlog_preallocate(struct raftlog *log, uint64_t bytes, uint64_t *ret_bytes, struct why *why);
 
 /* Copies the slot's entries from the oldest file to the newest, so that the oldest file can be deleted. An entry

@@ -119,6 +119,49 @@ void store_put_applied(struct store_batch *batch, uint32_t slot, const struct ro
 }
 
 /* ---- writing ------------------------------------------------------------------------------------ */
+static _Thread_local struct {
+    store_pause *pause;
+    void *arg;
+} on_full_disk;
+
+void store_on_full_disk(store_pause *pause, void *arg)
+{
+    on_full_disk.pause = pause;
+    on_full_disk.arg = arg;
+}
+
+bool store_should_retry(struct store *store, struct space_wait *wait, enum err *err, struct why *why)
+{
+    if (*err != ERR_DISK_FULL || on_full_disk.pause == NULL || !on_full_disk.pause(on_full_disk.arg, why->text))
+        return false;
+    if (!store->engine->ops->must_reopen(store->engine, &wait->spacious_since_ms))
+        return true;
+
+    (void)why_wrap(why, "the disk has space again, but RocksDB has not resumed after this error");
+    *err = why->err = ERR_REOPEN;
+    return false;
+}
+
+static enum err write_to_engine(struct store *store, struct store_batch *batch, bool sync, struct why *why)
+{
+    struct space_wait wait = {0};
+    enum err err;
+    do
+        err = store->engine->ops->write(store->engine, batch->rows, sync, why);
+    while (store_should_retry(store, &wait, &err, why));
+    return err;
+}
+
+static enum err write_to_log(struct store *store, struct store_batch *batch, bool sync, struct why *why)
+{
+    struct space_wait wait = {0};
+    enum err err;
+    do
+        err = raftlog_write(store->log, &batch->log, sync, why);
+    while (store_should_retry(store, &wait, &err, why));
+    return err;
+}
+
 /* Counts the range tombstones of a written batch. When TOMBSTONES_MAX have accumulated, starts a flush. */
 static void flush_if_many_tombstones(struct store *store, const struct store_batch *batch)
 {
@@ -130,9 +173,7 @@ static void flush_if_many_tombstones(struct store *store, const struct store_bat
         return;
 
     atomic_store(&store->tombstones, 0);
-    enum err err = store->engine->ops->flush(store->engine, /* wait */ false, NULL);
-    if (err != OK && err != ERR_DISK_FULL)        /* on a full disk, reads just stay slower until the next flush */
-        atomic_store(&store->flush_failed, true); /* store_poll reports it */
+    (void)store->engine->ops->flush(store->engine, /* wait */ false, NULL); /* store_poll reports a failure */
 }
 
 /* Copies the applied positions of a written batch to the store's memory, for store_last_applied. */
@@ -151,7 +192,7 @@ static void remember_applied(struct store *store, const struct store_batch *batc
  * also records the write in the promise file. */
 static enum err write_rows(struct store *store, struct store_batch *batch, bool sync, struct why *why)
 {
-    enum err err = store->engine->ops->write(store->engine, batch->rows, sync, why);
+    enum err err = write_to_engine(store, batch, sync, why);
     FAILPOINT("store.wrote");
     if (err != OK)
         return err;
@@ -185,7 +226,7 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
 
     /* Sync the Raft log even if this batch does not change it, because `sync` also covers earlier writes. */
     if (err == OK && (has_log || sync))
-        err = raftlog_write(store->log, &batch->log, sync, why);
+        err = write_to_log(store, batch, sync, why);
 
     store_batch_clear(batch);
     return err;
@@ -203,7 +244,7 @@ enum err store_write_log(struct store *store, struct store_batch *batch, struct 
 {
     assert(batch->store == store && !store->read_only && !store_batch_has_rows(batch));
 
-    enum err err = raftlog_write(store->log, &batch->log, /* sync */ true, why);
+    enum err err = write_to_log(store, batch, /* sync */ true, why);
     if (err == OK) {
         atomic_fetch_add(&store->writes, 1);
         atomic_fetch_add(&store->synced_writes, 1);

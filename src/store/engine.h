@@ -50,7 +50,9 @@ struct engine_ops {
     void (*batch_delete_range)(struct engine *engine, struct engine_batch *batch, enum store_family family,
                                struct bytes start, struct bytes end);
     /* Writes the batch atomically; clear or free it afterwards. A power cut can lose only the last batches, and none up
-     * to the last one with `sync`. After an error, all later writes fail too. Errors: as store_write */
+     * to the last one with `sync`.
+     * Errors: ERR_DISK_FULL  the batch is unchanged, and may be written again
+     *         otherwise as store_write; all later writes fail too */
     enum err (*write)(struct engine *engine, struct engine_batch *batch, bool sync, struct why *why);
     /* Reads the number of the last batch that the database has; 0: none. Call it while nothing is written.
      * Errors: ERR_LOG_TOO_SHORT  the database lacks an earlier batch, or a part of one
@@ -76,13 +78,19 @@ struct engine_ops {
     enum err (*iter_close)(struct engine_iter *iter); /* frees the iterator; returns the error of any earlier move */
 
     /* Writes the rows in memory to tables. With `wait`, all earlier writes are durable when the call returns.
-     * Errors: ERR_DISK_FULL  the table might not fit on the disk, so nothing was written */
+     * Errors: as store_flush; poll returns them too, unless they have passed */
     enum err (*flush)(struct engine *engine, bool wait, struct why *why);
+    /* Returns the error with which a write would fail because of an earlier failure, or OK. */
+    enum err (*poll)(struct engine *engine, struct why *why);
+    /* Call it regularly while writes fail with ERR_DISK_FULL. Returns true if the disk has space again, but only a new
+     * open can make use of it. *spacious_since_ms is the state of the function, and must be 0 at first. */
+    bool (*must_reopen)(struct engine *engine, uint64_t *spacious_since_ms);
+    bool (*take_error)(struct engine *engine, struct why *ret); /* as store_take_error */
     /* Reports a written batch, so that the engine can choose the sizes of its tables. is_copy: see store_batch_put_raw. */
     void (*count_write)(struct engine *engine, uint64_t bytes, bool is_copy);
     bool (*has_space)(struct engine *engine, uint64_t bytes); /* as store_has_space */
-    /* As store_preallocate, for the write-ahead log alone. Returns what that function stores in *ret_bytes. */
-    uint64_t (*preallocate)(struct engine *engine, uint64_t bytes);
+    /* As store_preallocate, for the write-ahead log alone. */
+    enum err (*preallocate)(struct engine *engine, uint64_t bytes, uint64_t *ret_bytes, struct why *why);
     /* As store_family_bytes. */
     uint64_t (*family_bytes)(struct engine *engine, enum store_family family);
     /* As store_compact. */

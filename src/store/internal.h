@@ -46,9 +46,17 @@ struct store {
     atomic_uint_fast32_t tombstones;      /* range tombstones written since the last flush */
     atomic_bool is_compacting_over;       /* store_stop_compacting was called */
     uint64_t table_tombstones_max;        /* the budget for range tombstones in tables */
-    atomic_bool flush_failed;             /* the flush that too many range tombstones started has failed */
     atomic_int open_iters, open_snapshots;
 };
+
+/* One wait for disk space. Zero it before the first attempt. */
+struct space_wait {
+    uint64_t spacious_since_ms; /* for engine_ops.must_reopen */
+};
+
+/* Call it after each attempt of a write, with its result in *err and why. If that is ERR_DISK_FULL and this thread
+ * waits for space (store_on_full_disk), it pauses, and returns whether to try again. It may change the error. */
+bool store_should_retry(struct store *store, struct space_wait *wait, enum err *err, struct why *why);
 
 /* A new applied position in a batch. */
 struct applied {

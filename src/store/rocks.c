@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements engine.h with the C API of RocksDB.
  *
- * RocksDB returns errors as text, which only this file converts to codes:
+ * RocksDB returns errors as text, which is converted to codes:
  * - `Corruption` while opening becomes ERR_LOG_TOO_SHORT: the node has lost data.
  * - `Corruption` in a read becomes ERR_CORRUPT.
- * - Any error of a write becomes ERR_DISK_FAILED. The written data may or may not be there after the next open.
+ * - rocks_failure.c has the errors of writes.
  *
  * These features must not be used: DeleteFilesInRange (deleted keys can return), WriteBatchWithIndex (ignores range
  * deletes), merge, ingestion, insert hints.
@@ -146,18 +146,17 @@ static bool is_corruption(const char *error)
 }
 
 /* Records that a table is damaged. Unless the database is read-only, also saves RocksDB's text `error` in the file
- * `damage`. Returns false if that write has failed. */
-static bool mark_damaged(struct rocks *rocks, const char *error)
+ * `damage`. Errors: as file_write_atomic; the next call tries again */
+static enum err mark_damaged(struct rocks *rocks, const char *error, struct why *why)
 {
     bool is_first_damage = !atomic_exchange(&rocks->is_damaged, true);
     if (rocks->is_read_only)
-        return true;
+        return OK;
 
     char *path = store_path_in(rocks->dir, "damage");
     mutex_lock(&rocks->damage_lock);
-    if (!rocks->has_damage_file)
-        rocks->has_damage_file = file_write_atomic(path, bytes_of_string(error), 0600, /* why */ NULL) == OK;
-    bool is_saved = rocks->has_damage_file;
+    enum err err = rocks->has_damage_file ? OK : file_write_atomic(path, bytes_of_string(error), 0600, why);
+    rocks->has_damage_file = err == OK;
     mutex_unlock(&rocks->damage_lock);
     free(path);
 
@@ -165,13 +164,16 @@ static bool mark_damaged(struct rocks *rocks, const char *error)
      * automatic compactions off. */
     if (is_first_damage)
         rocks_update_auto_compactions(rocks);
-    return is_saved;
+    return err;
 }
 
 enum err rocks_record_damage(struct rocks *rocks, const char *error)
 {
-    if (!mark_damaged(rocks, error))
-        atomic_store(&rocks->has_background_failure, true);
+    struct why why;
+    rocks_note_error(rocks, error);
+    enum err err = mark_damaged(rocks, error, &why);
+    if (err != OK && err != ERR_DISK_FULL)
+        rocks_fail(rocks, ERR_DISK_FAILED, why.text);
     return ERR_CORRUPT;
 }
 
@@ -184,26 +186,15 @@ enum err rocks_convert_read_error(struct rocks *rocks, char *error)
         return engine_would_wait();
     }
 
+    rocks_note_error(rocks, error);
     enum err err = is_corruption(error) ? rocks_record_damage(rocks, error) : ERR_DISK_FAILED;
     rocksdb_free(error);
     return err;
 }
 
-/* Converts RocksDB's error of a write or flush to a code, and frees it. The result is ERR_DISK_FAILED, with one
- * exception. After a compaction has met a damaged table, every write fails with `Corruption`. Writes work again if the
- * database is reopened without compactions, which the file `damage` ensures. So the result is ERR_REOPEN if that file
- * could be written, and did not already exist at the last open. */
-static enum err convert_write_error(struct rocks *rocks, char *error, struct why *why)
+bool rocks_can_reopen_after_damage(struct rocks *rocks, const char *error)
 {
-    bool can_reopen = false;
-    if (is_corruption(error)) {
-        bool is_saved = mark_damaged(rocks, error);
-        can_reopen = is_saved && !rocks->was_damaged_at_open;
-    }
-
-    enum err err = why_set(why, can_reopen ? ERR_REOPEN : ERR_DISK_FAILED, "%s", error);
-    rocksdb_free(error);
-    return err;
+    return is_corruption(error) && mark_damaged(rocks, error, /* why */ NULL) == OK && !rocks->was_damaged_at_open;
 }
 
 /* Converts and frees the error of opening the database at `path`. RocksDB gives only a text, so this searches it. */
@@ -219,8 +210,8 @@ static enum err convert_open_error(char *error, const char *path, struct why *wh
                       path);
     else if (strstr(error, "SST file is ahead of WALs") != NULL)
         err = why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL_TEXT "it ends before the tables do; " STORE_RESYNC_TEXT);
-    else if (strstr(error, "No space left on device") != NULL)
-        err = why_set(why, ERR_DISK_FULL, "the disk of '%s' is full: free some space and start again", path);
+    else if (rocks_is_lack_of_space(error))
+        err = why_set(why, ERR_DISK_FULL, "the disk is full: free some space and start again: %s", error);
     else if (strstr(error, "Too many open files") != NULL)
         err =
             why_set(why, ERR_IO, "Too many open files: raise the hard limit (ulimit -Hn) for the tables in '%s'", path);
@@ -284,33 +275,27 @@ static void rocks_batch_delete_range(struct engine *engine, struct engine_batch 
                                        chars_of_key(&to), to.len);
 }
 
-/* Returns the error of the write that has failed, or OK if none has.
- *
- * RocksDB accepts writes again when a full disk has space. But nobody knows whether the failed batch is in the
- * write-ahead log, so a later batch could leave a gap in that log. The node could then refuse to start. */
-static enum err check_no_failed_write(const struct rocks *rocks, struct why *why)
-{
-    if (!atomic_load(&rocks->has_failed_write))
-        return OK;
-    return why_set(why, rocks->write_failure.err, "%s", rocks->write_failure.text);
-}
-
-/* Marks the batch with the next number, and writes it. A failure is saved in `rocks`, for check_no_failed_write. The
- * caller holds write_lock. */
-static void write_next_batch(struct rocks *rocks, rocksdb_writebatch_t *rows, bool sync)
+/* Marks the batch with the next number, and writes it. After a failure, the batch is as before, and its number is
+ * unused. The caller holds write_lock. */
+static enum err write_next_batch(struct rocks *rocks, rocksdb_writebatch_t *rows, bool sync, struct why *why)
 {
     char *error = NULL;
-    uint64_t number = ++rocks->last_batch;
-    rocks_mark_batch(rocks, rows, number);
+    rocksdb_writebatch_set_save_point(rows);
+    rocks_mark_batch(rocks, rows, rocks->last_batch + 1);
     rocksdb_writeoptions_set_sync(rocks->write_options, sync);
     rocksdb_write(rocks->db, rocks->write_options, rows, &error);
 
     if (error != NULL) {
-        (void)convert_write_error(rocks, error, &rocks->write_failure);
-        atomic_store(&rocks->has_failed_write, true);
-    } else if (sync) {
-        atomic_store(&rocks->engine.synced_batch, number);
+        char *rollback_error = NULL;
+        rocksdb_writebatch_rollback_to_save_point(rows, &rollback_error);
+        assert(rollback_error == NULL); /* it fails only without a save point */
+        return rocks_convert_write_error(rocks, error, why);
     }
+
+    rocks->last_batch++;
+    if (sync)
+        atomic_store(&rocks->engine.synced_batch, rocks->last_batch);
+    return OK;
 }
 
 static enum err rocks_write(struct engine *engine, struct engine_batch *batch, bool sync, struct why *why)
@@ -321,9 +306,13 @@ static enum err rocks_write(struct engine *engine, struct engine_batch *batch, b
     mutex_lock(&rocks->write_lock);
     if (atomic_load(&rocks->wal.flushes) > 0)
         rocks_wal_follow_flush(rocks);
-    if (!atomic_load(&rocks->has_failed_write))
-        write_next_batch(rocks, writebatch_of(batch), sync);
-    enum err err = check_no_failed_write(rocks, why); /* the error of this write, or of an earlier one */
+    enum err err = rocks_check_failure(rocks, why);
+    size_t bytes;
+    (void)rocksdb_writebatch_data(writebatch_of(batch), &bytes);
+    if (err == OK)
+        err = rocks_wal_claim(rocks, bytes, why);
+    if (err == OK)
+        err = write_next_batch(rocks, writebatch_of(batch), sync, why);
     mutex_unlock(&rocks->write_lock);
     return err;
 }
@@ -643,13 +632,13 @@ static enum err flush_column_family(struct rocks *rocks, enum rocks_column_famil
 
     rocksdb_flush_cf(rocks->db, options, rocks->handles[cf], &error);
     rocksdb_flushoptions_destroy(options);
-    return error == NULL ? OK : convert_write_error(rocks, error, why);
+    return error == NULL ? OK : rocks_convert_write_error(rocks, error, why);
 }
 
 enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
-    enum err err = check_no_failed_write(rocks, why);
+    enum err err = rocks_check_failure(rocks, why);
     if (err != OK)
         return err;
     if (!rocks_has_space_for_flush(rocks))
@@ -744,7 +733,9 @@ uint64_t rocks_bytes_between(struct rocks *rocks, enum rocks_column_family cf, s
     uint64_t bytes = 0;
     char *error = NULL;
     rocksdb_approximate_sizes_cf(rocks->db, rocks->handles[cf], 1, &from, &start.len, &to, &end.len, &bytes, &error);
-    rocksdb_free(error); /* after an error the estimate stays 0, meaning unknown */
+    if (error != NULL) /* the estimate stays 0, meaning unknown */
+        rocks_note_error(rocks, error);
+    rocksdb_free(error);
     return bytes;
 }
 
@@ -784,12 +775,7 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
     family_keys(family, &start, &end);
     err = rocks_compact_keys(rocks, rocks_column_family_of(family), bytes_of(start.data, start.len),
                              bytes_of(end.data, end.len), why);
-
-    /* `err` reports only a lack of disk space, because RocksDB's C API returns no error from a compaction. Other
-     * failures show as a rise in RocksDB's count of background errors. */
-    if (rocks_background_errors(rocks) > errors_before)
-        return why_set(why, ERR_DISK_FAILED, "compaction of '%s' failed", engine_family_names[family]);
-    return err;
+    return err == OK ? rocks_check_compactions(rocks, errors_before, why) : err;
 }
 
 static void rocks_stop_compacting(struct engine *engine)
@@ -832,11 +818,7 @@ static void rocks_stats(struct engine *engine, bool visits_files, struct store_s
     ret->oldest_snapshot_s = rocks_property(rocks, "rocksdb.oldest-snapshot-time");
     ret->writes_stopped = rocks_property(rocks, "rocksdb.is-write-stopped");
     ret->delayed_writes_bytes_per_s = rocks_property(rocks, "rocksdb.actual-delayed-write-rate");
-
-    /* store_poll watches this count to detect a failed disk. So add the failures that RocksDB does not count: of
-     * writing the file `damage` or changing an option (has_background_failure), and of writing a batch. */
-    ret->background_errors = rocks_background_errors(rocks) + atomic_load(&rocks->has_background_failure) +
-                             atomic_load(&rocks->has_failed_write);
+    ret->background_errors = rocks_background_errors(rocks);
 
     ret->block_cache_bytes = rocksdb_cache_get_usage(rocks->options.cache);
     ret->block_cache_limit_bytes = rocks->cache_bytes;
@@ -1062,6 +1044,7 @@ static void rocks_close(struct engine *engine)
     rocks_options_done(&rocks->options);
 
     close_promise(rocks);
+    mutex_done(&rocks->failure.lock);
     mutex_done(&rocks->damage_lock);
     mutex_done(&rocks->write_lock);
 
@@ -1096,6 +1079,9 @@ static const struct engine_ops rocks_ops = {
     .iter_prev = rocks_iter_prev,
     .iter_close = rocks_iter_close,
     .flush = rocks_flush,
+    .poll = rocks_poll,
+    .must_reopen = rocks_must_reopen,
+    .take_error = rocks_take_error,
     .has_space = rocks_has_space_for_rows,
     .preallocate = rocks_wal_preallocate,
     .family_bytes = rocks_family_bytes,
@@ -1122,6 +1108,7 @@ struct engine *rocks_new(const char *dir)
     rocks->promise_path = store_path_in(dir, "promise");
     rocks->promise_fd = -1;
 
+    mutex_init(&rocks->failure.lock);
     mutex_init(&rocks->damage_lock);
     mutex_init(&rocks->write_lock);
     rocks_space_init(&rocks->space);

@@ -33,8 +33,10 @@
  * bytes_per_sync and wal_bytes_per_sync write files to the disk while they grow. Otherwise the sync of a new table
  * would write all of it at once, and syncs of the Raft log would have to wait.
  *
- * info_log_level: RocksDB writes to its own log only while it opens. Debian's version 7.8 aborts the process if such a
- * write finds the disk full. Errors reach the store as results.
+ * info_log_level: RocksDB's own log stays empty. Debian's version 7.8 aborts the process if a write to it finds the
+ * disk full. Errors reach the store as results.
+ *
+ * avoid_flush_during_shutdown is on, or the empty writes of rocks_failure.c would make the close flush.
  *
  * db_host_id is empty, or each table would contain the host name. */
 #include "store/forgotten.h"
@@ -51,6 +53,7 @@ static const char all_options[] =
     "bytes_per_sync=262144;"
     "atomic_flush=false;"
     "max_bgerror_resume_count=0;"
+    "avoid_flush_during_shutdown=true;"
     "paranoid_checks=true;"
     "max_open_files=-1;"
     "allow_fallocate=false;"

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps RocksDB's compactions and flushes from filling the disk. If a compaction or a flush failed for lack of space,
- * RocksDB would refuse all further writes.
+/* Keeps RocksDB's compactions and flushes from filling the disk, so that deletes can go on. Another program can take
+ * the space after any of these checks; rocks_failure.c says what happens then.
  *
  * A compaction writes its new tables before it removes the old ones, and their size is not known in advance: they
  * are empty if all rows were deleted. So a thread watches the free space during a manual compaction, and aborts it
  * when only the reserve that store_keep_free has set is left. RocksDB then removes the unfinished tables.
  *
- * Automatic compactions cannot be aborted. They are switched off while the free space may be too small for one. */
+ * Automatic compactions cannot be aborted. A flush, which is what makes one due, first switches them off if the free
+ * space may be too small for one. Otherwise level 0 would grow while they fail, until RocksDB blocks all writes. */
 #include <stdio.h>
 #include <string.h>
 
@@ -93,7 +94,7 @@ static uint64_t compaction_space_needed(struct rocks *rocks, enum rocks_column_f
     return MIN(all_tables_bytes, estimate);
 }
 
-static uint64_t all_compaction_space_needed(struct rocks *rocks)
+uint64_t rocks_compaction_bytes(struct rocks *rocks)
 {
     return compaction_space_needed(rocks, ROCKS_DEFAULT) + compaction_space_needed(rocks, ROCKS_DELETE_LOG);
 }
@@ -106,7 +107,7 @@ static bool may_compact(struct rocks *rocks)
     /* The self-test (rocks_selftest.c) plants removed rows in a scratch database. They must stay until it looks. */
     if (rocks->is_scratch)
         return false;
-    return rocks_has_space(rocks, all_compaction_space_needed(rocks));
+    return rocks_has_space(rocks, rocks_compaction_bytes(rocks));
 }
 
 /* rocksdb_enable_file_deletions has lost its parameter `force` in version 9. The C API has no macro for the version, so
@@ -136,22 +137,24 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
                        const char *const *values)
 {
     char *error = NULL;
-    if (free_bytes(rocks) < OPTION_CHANGE_BYTES)
+    if (free_bytes(rocks) < OPTION_CHANGE_BYTES || atomic_load(&rocks->failure.is_stopped))
         return false;
 
     /* The change begins a new MANIFEST. If that fails, RocksDB can take the old one for obsolete although CURRENT still
      * names it, and deleting it would lose the database. After a failed flush or compaction RocksDB itself stops
-     * deleting files, but not after this call. So files may be deleted again only if it has succeeded. */
+     * deleting files, but not after this call. So files may be deleted again only when a change has succeeded. */
+    rocks->space.deletion_holds++;
     rocksdb_disable_file_deletions(rocks->db, &error);
     if (error == NULL)
         rocksdb_set_options_cf(rocks->db, rocks->handles[cf], (int)count, names, values, &error);
-    if (error == NULL)
+    for (; error == NULL && rocks->space.deletion_holds > 0; rocks->space.deletion_holds--)
         enable_file_deletions(rocks->db, &error);
 
-    if (error != NULL) {
-        atomic_store(&rocks->has_background_failure, true); /* store_poll reports it */
-        rocksdb_free(error);
-    }
+    if (error != NULL && rocks_is_lack_of_space(error))
+        rocks_note_error(rocks, error);
+    else if (error != NULL)
+        rocks_fail(rocks, ERR_DISK_FAILED, error);
+    rocksdb_free(error);
     return true;
 }
 
@@ -162,27 +165,40 @@ void rocks_update_auto_compactions(struct rocks *rocks)
     bool should_compact = may_compact(rocks);
 
     /* RocksDB saves each change of options in a file, so rocks_set_options refuses if the disk is nearly full.
-     * is_auto_compaction_on[cf] then keeps its old value, and the next call tries again. */
+     * is_auto_compaction_on[cf] then keeps its old value, and the next call tries again. After a change that has lacked
+     * space, any change will do to let RocksDB delete files again. */
     const char *const name = "disable_auto_compactions", *const value = should_compact ? "false" : "true";
+    bool repeats = space->deletion_holds > 0 && !atomic_load(&rocks->failure.is_final);
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
-        if (should_compact != space->is_auto_compaction_on[cf] &&
+        if ((repeats || should_compact != space->is_auto_compaction_on[cf]) &&
             rocks_set_options(rocks, cf, /* count */ 1, &name, &value))
             space->is_auto_compaction_on[cf] = should_compact;
     mutex_unlock(&space->options_lock);
+}
+
+/* Whether the options are saved, and allow compactions where that is right. Only a flush need look at them then, so
+ * that an idle store writes nothing when its disk fills up. */
+static bool has_settled_options(struct rocks *rocks)
+{
+    struct rocks_space *space = &rocks->space;
+    mutex_lock(&space->options_lock);
+    bool are_on = space->is_auto_compaction_on[ROCKS_DEFAULT] && space->is_auto_compaction_on[ROCKS_DELETE_LOG];
+    bool ret = are_on && space->deletion_holds == 0 && !atomic_load(&rocks->is_damaged);
+    mutex_unlock(&space->options_lock);
+    return ret;
 }
 
 bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
 {
     struct rocks *rocks = rocks_of(engine);
     uint64_t needed_bytes = rocks_flush_bytes(rocks) + 2 * bytes; /* rows are written to a log and a table */
-    if (rocks_has_space(rocks, needed_bytes + all_compaction_space_needed(rocks)))
+    if (rocks_has_space(rocks, needed_bytes + rocks_compaction_bytes(rocks)))
         return true;
 
-    /* The rows and an automatic compaction do not both fit. The rows alone may, but only if no compaction runs.
-     *
-     * First switch automatic compactions off if they no longer fit. The thread that watches the free space does that
-     * too, but only every IDLE_MS, and a bulk write can fill the disk sooner. */
-    rocks_update_auto_compactions(rocks);
+    /* The rows and an automatic compaction do not both fit. The rows alone may, but only if no compaction runs. So
+     * before rows are written, switch automatic compactions off if they no longer fit. */
+    if (bytes > 0)
+        rocks_update_auto_compactions(rocks);
     bool is_compacting = rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
     return !is_compacting && rocks_has_space(rocks, needed_bytes);
 }
@@ -190,7 +206,7 @@ bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
 /* ---- compactions that Lethe asks for ---------------------------------------------------------- */
 
 /* The main function of the thread that checks the free space, until rocks_space_stop. It aborts a manual compaction
- * when only the reserve is left, switches automatic compactions on and off, and lets rocks_levels.c adjust the sizes
+ * when only the reserve is left, switches automatic compactions on again, and lets rocks_levels.c adjust the sizes
  * of levels. */
 static void watch_free_space(void *arg)
 {
@@ -207,7 +223,8 @@ static void watch_free_space(void *arg)
         /* The loop runs every IDLE_MS, but every WATCH_MS during a manual compaction. The next two calls are needed
          * only every IDLE_MS, so most of the fast rounds skip them. */
         if (!space->has_manual_compaction || checks % (IDLE_MS / WATCH_MS) == 0) {
-            rocks_update_auto_compactions(rocks);
+            if (!has_settled_options(rocks))
+                rocks_update_auto_compactions(rocks);
             rocks_levels_update(rocks);
         }
 

@@ -102,38 +102,59 @@ static void find_current_file(struct rocks *rocks)
 
 /* RocksDB's own preallocation (allow_fallocate) is no substitute: it allocates only when the last allocation is used
  * up, and does not tell how much is left. */
-static uint64_t allocate(struct rocks *rocks, uint64_t bytes)
+static enum err allocate(struct rocks *rocks, uint64_t bytes, uint64_t *ret_bytes, struct why *why)
 {
     uint64_t size;
+    *ret_bytes = 0;
     find_current_file(rocks);
     if (rocks->wal.path == NULL || file_size(rocks->wal.path, &size, NULL) != OK)
-        return 0;
+        return OK;
 
     /* Allocate twice as much as needed, so that most calls have nothing to do. */
     struct file_disk disk;
-    if (rocks->wal.allocated_to < size + bytes && file_disk_of(rocks->dir, &disk, NULL) == OK &&
-        disk.free_bytes > STORE_START_FREE_BYTES) {
-        uint64_t allocated_to =
-            file_allocate_ahead(rocks->wal.path, MIN(2 * bytes, disk.free_bytes - STORE_START_FREE_BYTES));
+    enum err err = OK;
+    bool needs_more = rocks->wal.allocated_to < size + bytes && file_disk_of(rocks->dir, &disk, NULL) == OK;
+    if (needs_more && disk.free_bytes > STORE_START_FREE_BYTES) {
+        uint64_t allocated_to = 0;
+        err = file_allocate_ahead(rocks->wal.path, MIN(2 * bytes, disk.free_bytes - STORE_START_FREE_BYTES),
+                                  &allocated_to, why);
         rocks->wal.allocated_to = MAX(rocks->wal.allocated_to, allocated_to);
     }
-    return rocks->wal.allocated_to > size ? MIN(rocks->wal.allocated_to - size, bytes) : 0;
+    rocks->wal.is_short = err == ERR_DISK_FULL || (needs_more && disk.free_bytes < STORE_START_FREE_BYTES + bytes);
+    *ret_bytes = rocks->wal.allocated_to > size ? MIN(rocks->wal.allocated_to - size, bytes) : 0;
+    return err == ERR_DISK_FULL ? err : OK; /* otherwise the file is gone, or the file system cannot do this */
 }
 
-uint64_t rocks_wal_preallocate(struct engine *engine, uint64_t bytes)
+enum err rocks_wal_preallocate(struct engine *engine, uint64_t bytes, uint64_t *ret_bytes, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
     mutex_lock(&rocks->write_lock);
     rocks->wal.wanted_bytes = bytes;
-    uint64_t ret = allocate(rocks, bytes);
+    enum err err = allocate(rocks, bytes, ret_bytes, why);
     mutex_unlock(&rocks->write_lock);
-    return ret;
+    return err;
 }
 
 void rocks_wal_follow_flush(struct rocks *rocks)
 {
-    if (rocks->wal.wanted_bytes != 0)
-        (void)allocate(rocks, rocks->wal.wanted_bytes);
+    uint64_t bytes;
+    if (rocks->wal.wanted_bytes != 0) /* the next rocks_wal_preallocate reports a lack of space */
+        (void)allocate(rocks, rocks->wal.wanted_bytes, &bytes, /* why */ NULL);
+}
+
+enum err rocks_wal_claim(struct rocks *rocks, uint64_t batch_bytes, struct why *why)
+{
+    enum { MARKERS_BYTES = 256 };
+    uint64_t size, bytes = batch_bytes + HEADER_BYTES * (batch_bytes / (BLOCK_BYTES / 2)) + MARKERS_BYTES;
+    if (!rocks->wal.is_short)
+        return OK;
+
+    find_current_file(rocks);
+    if (rocks->wal.path == NULL || file_size(rocks->wal.path, &size, NULL) != OK ||
+        size + bytes <= rocks->wal.allocated_to)
+        return OK;
+    enum err err = file_allocate_ahead(rocks->wal.path, bytes, &rocks->wal.allocated_to, why);
+    return err == ERR_DISK_FULL ? err : OK;
 }
 
 /* ---- a start on a nearly full disk -------------------------------------------------------------- */

@@ -893,17 +893,6 @@ uint64_t store_family_bytes(struct store *store, enum store_family family)
     return store->engine->ops->family_bytes(store->engine, family);
 }
 
-/* Returns the error to report for a compaction or a purge that has ended with `err`. If the cause is a failure in
- * one of RocksDB's background threads, `err` is only ERR_DISK_FAILED, and store_poll has the text and the exact
- * code. */
-static enum err with_background_cause(struct store *store, enum err err, struct why *why)
-{
-    if (err != ERR_DISK_FAILED)
-        return err;
-    enum err cause = store_poll(store, why);
-    return cause != OK ? cause : err;
-}
-
 enum err store_compact(struct store *store, enum store_family family, bool *ret_is_cut_short, struct why *why)
 {
     enum err err = OK;
@@ -911,7 +900,6 @@ enum err store_compact(struct store *store, enum store_family family, bool *ret_
      * is read both before and after it. */
     if (!atomic_load(&store->is_compacting_over))
         err = store->engine->ops->compact(store->engine, family, why);
-    err = with_background_cause(store, err, why);
     *ret_is_cut_short = atomic_load(&store->is_compacting_over);
     return err;
 }
@@ -924,8 +912,7 @@ enum err store_purge(struct store *store, struct store_purge *purge, const char 
     if (atomic_load(&store->is_compacting_over))
         return OK;
 
-    enum err err = store->engine->ops->purge(store->engine, purge, ret_kept, why);
-    return with_background_cause(store, err, why);
+    return store->engine->ops->purge(store->engine, purge, ret_kept, why);
 }
 
 void store_stop_compacting(struct store *store)
@@ -956,8 +943,9 @@ bool store_has_space(struct store *store, uint64_t bytes)
 enum err store_preallocate(struct store *store, uint64_t bytes, uint64_t *ret_bytes, struct why *why)
 {
     /* Space in one log is of no use without space in the other. */
-    *ret_bytes = store->engine->ops->preallocate(store->engine, bytes);
-    return *ret_bytes == 0 ? OK : raftlog_preallocate(store->log, *ret_bytes, ret_bytes, why);
+    enum err wal_err = store->engine->ops->preallocate(store->engine, bytes, ret_bytes, why);
+    enum err err = *ret_bytes == 0 ? OK : raftlog_preallocate(store->log, *ret_bytes, ret_bytes, why);
+    return err == OK ? wal_err : err;
 }
 
 bool store_is_flush_due(const struct store *store)
@@ -983,22 +971,15 @@ bool store_is_backlogged(struct store *store)
 
 enum err store_poll(struct store *store, struct why *why)
 {
-    struct store_stats stats = {0};
-    struct engine *engine = store->engine;
-    engine->ops->stats(engine, /* visits_files */ false, &stats);
+    struct space_wait wait = {0};
+    enum err err;
+    do
+        err = store->engine->ops->poll(store->engine, why);
+    while (store_should_retry(store, &wait, &err, why));
+    return err;
+}
 
-    if (!atomic_load(&store->flush_failed) && stats.background_errors == 0)
-        return OK;
-
-    /* A flush or compaction has failed, but the statistics do not say why. RocksDB then refuses writes with the text of
-     * the original error, so try an empty write to get that text. */
-    struct engine_batch *empty_batch = engine->ops->batch_new(engine);
-    enum err err = engine->ops->write(engine, empty_batch, /* sync */ false, why);
-    engine->ops->batch_free(empty_batch);
-    if (err != OK)
-        return err;
-
-    /* The write has succeeded, so only the count can be reported. */
-    return why_set(why, ERR_DISK_FAILED, "the database reports %" PRIu64 " errors in the background",
-                   stats.background_errors);
+bool store_take_error(struct store *store, struct why *ret)
+{
+    return store->engine->ops->take_error(store->engine, ret);
 }

@@ -546,23 +546,26 @@ enum err file_extend(int fd, uint64_t bytes, struct why *why)
         return OK;
 
     /* On a full disk, a part of the space may have been allocated. Give it back. */
-    if (error_number == ENOSPC && ftruncate(fd, before.st_size) != 0)
+    if (err_of_errno(error_number) == ERR_DISK_FULL && ftruncate(fd, before.st_size) != 0)
         error_number = errno;
     enum err err = error_number == ENOSPC || error_number == EDQUOT ? ERR_DISK_FULL : ERR_IO;
     return why_set(why, err, "cannot allocate %" PRIu64 " bytes: %s", bytes, strerror(error_number));
 }
 
-uint64_t file_allocate_ahead(const char *path, uint64_t bytes)
+enum err file_allocate_ahead(const char *path, uint64_t bytes, uint64_t *ret_end, struct why *why)
 {
     int fd;
-    if (file_open(path, O_WRONLY, /* mode */ 0, &fd, /* why */ NULL) != OK)
-        return 0;
+    enum err err = file_open(path, O_WRONLY, /* mode */ 0, &fd, why);
+    if (err != OK)
+        return err;
 
     struct stat status;
-    bool is_allocated =
-        fstat(fd, &status) == 0 && fallocate(fd, FALLOC_FL_KEEP_SIZE, status.st_size, (off_t)bytes) == 0;
+    if (fstat(fd, &status) == 0 && fallocate(fd, FALLOC_FL_KEEP_SIZE, status.st_size, (off_t)bytes) == 0)
+        *ret_end = (uint64_t)status.st_size + bytes;
+    else
+        err = fail(why, errno, "allocate space in", path);
     (void)close(fd);
-    return is_allocated ? (uint64_t)status.st_size + bytes : 0;
+    return err;
 }
 
 enum err file_reserve(const char *path, uint64_t bytes, struct why *why)
@@ -592,7 +595,8 @@ enum err file_disk_of(const char *path, struct file_disk *ret_disk, struct why *
     if (statvfs(path, &status) != 0)
         return fail(why, errno, "get the disk space of", path);
     ret_disk->total_bytes = (uint64_t)status.f_blocks * status.f_frsize;
-    ret_disk->free_bytes = (uint64_t)status.f_bavail * status.f_frsize;
+    ret_disk->lacks_inodes = status.f_files > 0 && status.f_favail < FILE_FREE_INODES; /* 0: there is no limit */
+    ret_disk->free_bytes = ret_disk->lacks_inodes ? 0 : (uint64_t)status.f_bavail * status.f_frsize;
     return OK;
 }
 

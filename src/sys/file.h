@@ -68,14 +68,17 @@ MUST_USE enum err file_sync_data(int fd, struct why *why);
 /* Makes the file at least this long, with all blocks allocated. The new bytes are zeros. `bytes` must be above 0. */
 MUST_USE enum err file_extend(int fd, uint64_t bytes, struct why *why);
 /* Allocates `bytes` behind the end of the file without changing its size, so that appending them needs no free space.
- * Returns the size up to which the file can then grow, or 0 if the file is gone, the disk is full, or the file system
- * cannot do this. */
-uint64_t file_allocate_ahead(const char *path, uint64_t bytes);
+ * Sets *ret_end to the size up to which the file can then grow.
+ * Errors: ERR_NOT_FOUND, ERR_DISK_FULL; ERR_IO if the file system cannot do this */
+MUST_USE enum err file_allocate_ahead(const char *path, uint64_t bytes, uint64_t *ret_end, struct why *why);
 /* Creates a file of this size with all its blocks allocated, and syncs it. An existing file is overwritten. */
 MUST_USE enum err file_reserve(const char *path, uint64_t bytes, struct why *why);
 
+enum { FILE_FREE_INODES = 32 };
+
 struct file_disk {
-    uint64_t total_bytes, free_bytes; /* free: available without privileges */
+    uint64_t total_bytes, free_bytes; /* free: available without privileges, for new files */
+    bool lacks_inodes;                /* fewer than FILE_FREE_INODES are free, so free_bytes is 0 */
 };
 /* Returns the size and the free space of the file system that contains path. */
 MUST_USE enum err file_disk_of(const char *path, struct file_disk *ret_disk, struct why *why);

@@ -498,7 +498,8 @@ void disk_hand_over(struct node *node)
     assert(next_batch->apply.runs_count == 0 && next_batch->installed_count == 0);
     assert(list_is_empty(&next_batch->install_tasks) && list_is_empty(&next_batch->write_tasks));
 
-    /* A failed write would stop the node. So without space the filled batch waits, and the empty one only measures. */
+    /* Without space the filled batch waits, and the empty one only measures. After a failed write to the write-ahead
+     * log, the process would have to start again. */
     uint64_t bytes = next_batch_bytes(node);
     if (!space_fits(node, bytes)) {
         next_batch->planned_bytes = space_plan(node, /* waiting_bytes */ bytes);
@@ -623,6 +624,9 @@ static bool fail_if_stuck(struct node *node, uint64_t batch_age_ms)
 
 void disk_watch(struct node *node)
 {
+    if (space_notice_pause(node)) /* a write that waits for space does not hang */
+        disk_discount_pause(node, UINT64_MAX);
+
     uint64_t batch_age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
     if (node->disk->in_flight != NULL && fail_if_stuck(node, batch_age_ms))
         return;

@@ -19,9 +19,10 @@
  * would stop. When it is used up too, the disk batches wait for free space. The promise file is overwritten in place,
  * and needs none.
  *
- * Tables cannot be preallocated, and a failed write of one ends the node. The store checks the space before it writes
- * one (store/rocks_space.c), but that proves little while another program takes it. So a purge that is only meant to
- * make room waits until the free space is *steady*.
+ * None of this is needed to keep the node alive: a write that does meet a full disk waits until there is space
+ * (space_pause). But all disk batches wait with it, and so do reads of entries that are not applied yet. That happens
+ * after a failed flush, because tables cannot be preallocated. So a purge that is only meant to make room waits until
+ * the free space is *steady*.
  *
  * The free space is *low* below the soft limit, storage.soft_free_bytes, and the disk is *full* below the hard limit. A
  * node that has used up its reserve (space.h) is *exhausted*, and refuses deletes too. */
@@ -32,14 +33,16 @@
 #include "node/disk/space.h"
 #include "node/health/alarm.h"
 #include "node/limits.h"
+#include "node/state/clock.h"
 #include "node/state/node_state.h"
 #include "sys/log.h"
 #include "wire/command.h"
 
 enum {
     RESERVE_MAX_BYTES = 1 << 20,
-    RESERVE_DIVISOR = 8,    /* the reserve is the free space divided by this number, up to RESERVE_MAX_BYTES */
-    BALLAST_LOG_MS = 60000, /* interval of the log line about a ballast that cannot be removed */
+    RESERVE_DIVISOR = 8,      /* the reserve is the free space divided by this number, up to RESERVE_MAX_BYTES */
+    LOG_MS = 60000,           /* interval of the log lines about a lasting condition */
+    BALLAST_RETRY_MS = 10000, /* an attempt to create the ballast that fails takes all that a quota allows */
     /* The share is the free space divided by this number. It is small because each entry is also written to the
      * write-ahead log and to a table, and because the entries of the previous share may not be on the disk yet. */
     SHARE_DIVISOR = 32,
@@ -49,6 +52,7 @@ enum {
     STEADY_MS = 5000,                 /* the free space is steady if it has not jumped for this long, */
     JUMP_DIVISOR = 8,                 /* by more than this fraction of what was free after the last jump, */
     JUMP_MIN_BYTES = 1 << 20,         /* and by more than this */
+    NOTICE_MS = 2500,                 /* in this time, all nodes on a disk measure it and report the result */
     LOST_BYTES = 64 << 10,            /* with less free space, the reserve is lost */
     BATCH_MARGIN_BYTES = 32 << 10,    /* for what a disk batch writes beyond the size of its entries and rows */
 };
@@ -92,9 +96,12 @@ enum ballast_state {
 struct space {
     /* Thread: disk, after space_new */
     enum ballast_state ballast;
-    bool uses_reserve; /* the last measurement was not RESERVE_UNUSED */
+    uint64_t ballast_retry_us; /* when to try again to create a ballast that should have fitted; 0: none */
+    bool uses_reserve;         /* the last measurement was not RESERVE_UNUSED */
     /* Set when the reserve comes into use: the measured written_bytes at that time, and the size of the reserve. */
     uint64_t written_before_reserve, reserve_bytes;
+
+    atomic_bool has_paused; /* see space_notice_pause */
 
     /* The last measurement. The loop writes these fields, and any thread may read the atomic ones. */
     _Atomic enum space_level level;
@@ -104,6 +111,7 @@ struct space {
     uint64_t writable_bytes;                /* free or preallocated */
     uint64_t share_bytes, share_used_bytes; /* the share, and the bytes of log entries accepted since the measurement */
     uint64_t jumped_ms, jumped_to_bytes;    /* the last jump of the free space (space_is_steady) */
+    uint64_t hand_over_ms;                  /* the node keeps its leaderships until then */
 
     /* What the last measurement has tried to preallocate, and what batches have used of it since */
     uint64_t planned_bytes, spent_bytes;
@@ -390,33 +398,37 @@ void space_follow_options(struct node *node, const struct node_options *before)
 /* ---- measuring: disk thread ------------------------------------------------------------------ */
 
 /* Fills in the sizes of *ret from the store. spare_bytes is the value that is compared with the limits: the space that
- * would be free if the ballast had not been released. */
-static void read_sizes(struct node *node, struct space_measurement *ret)
+ * would be free if the ballast had not been released.
+ *
+ * With a quota, the file system reports space that the node cannot have. So nothing counts as free if it has refused to
+ * preallocate (is_refused), and nothing as spare if it has refused to take back the ballast. */
+static void read_sizes(struct node *node, bool is_refused, struct space_measurement *ret)
 {
     struct store_sizes sizes = store_get_sizes(node->store);
     uint64_t released = node->space->ballast == BALLAST_RELEASED ? node->options.disk_ballast_bytes : 0;
     ret->total_bytes = sizes.disk_total_bytes;
     ret->table_bytes = sizes.live_sst_bytes;
     ret->written_bytes = sizes.written_bytes;
-    ret->free_bytes = sizes.disk_free_bytes;
-    ret->spare_bytes = ret->free_bytes > released ? ret->free_bytes - released : 0;
+    ret->free_bytes = is_refused ? 0 : sizes.disk_free_bytes;
+    bool owes_ballast = released > 0 && node->space->ballast_retry_us != 0;
+    ret->spare_bytes = ret->free_bytes > released && !owes_ballast ? ret->free_bytes - released : 0;
 }
 
 /* Returns whether the node must write from its reserve, because the disk has no space left for a flush. */
-static bool needs_reserve(struct node *node, enum space_level level)
+static bool needs_reserve(struct node *node, const struct space_measurement *measured)
 {
-    if (level == SPACE_ENOUGH)
+    if (measured->level == SPACE_ENOUGH)
         return false;
     /* The space of the ballast is used first. */
     if (node->space->ballast == BALLAST_PRESENT)
         return false;
-    return !store_has_space(node->store, /* bytes */ 0);
+    return measured->free_bytes == 0 || !store_has_space(node->store, /* bytes */ 0);
 }
 
 static enum space_reserve measure_reserve(struct node *node, const struct space_measurement *measured)
 {
     struct space *space = node->space;
-    if (!needs_reserve(node, measured->level)) {
+    if (!needs_reserve(node, measured)) {
         space->uses_reserve = false;
         return RESERVE_UNUSED;
     }
@@ -450,8 +462,7 @@ static void release_ballast(struct node *node)
     if (node->world.set_ballast(node->world.arg, 0, &why) == OK)
         node->space->ballast = BALLAST_RELEASED;
     else
-        log_every(BALLAST_LOG_MS, LOG_LEVEL_ERROR, "node", "cannot remove the ballast file", "detail=%s",
-                  LOG_QUOTED(why.text));
+        log_every(LOG_MS, LOG_LEVEL_ERROR, "node", "cannot remove the ballast file", "detail=%s", LOG_QUOTED(why.text));
 }
 
 /* Creates the ballast file. Gives up until the next restart if that fails for any reason but a full disk. */
@@ -459,9 +470,10 @@ static void create_ballast(struct node *node)
 {
     struct why why;
     enum err err = node->world.set_ballast(node->world.arg, node->options.disk_ballast_bytes, &why);
+    node->space->ballast_retry_us = err == ERR_DISK_FULL ? node_now_us(node) + BALLAST_RETRY_MS * UINT64_C(1000) : 0;
     if (err == OK) {
         node->space->ballast = BALLAST_PRESENT;
-    } else if (err != ERR_DISK_FULL) { /* after ERR_DISK_FULL, the next measurement tries again */
+    } else if (err != ERR_DISK_FULL) {
         node->space->ballast = BALLAST_UNSUPPORTED;
         log_warn("node", "cannot create the ballast file, a full disk will stop deletes too", "detail=%s",
                  LOG_QUOTED(why.text));
@@ -484,9 +496,11 @@ static bool adjust_ballast(struct node *node, const struct space_measurement *me
         return true;
     }
     /* The ballast is absent. Create it only if it fits, and leaves the space that appends need. */
-    if (measured->free_bytes <= size)
+    if (measured->free_bytes <= size || measured->free_bytes - size < TUNED(node, disk_soft_free_bytes)) {
+        node->space->ballast_retry_us = 0; /* the reported space explains the lack */
         return false;
-    if (measured->free_bytes - size < TUNED(node, disk_soft_free_bytes))
+    }
+    if (node_now_us(node) < node->space->ballast_retry_us)
         return false;
 
     create_ballast(node);
@@ -511,22 +525,36 @@ enum err space_measure(struct node *node, uint64_t planned_bytes, struct space_m
 
     *ret = (struct space_measurement){.level = SPACE_ENOUGH, .reserve = RESERVE_UNUSED, .planned_bytes = planned_bytes};
     enum err err = store_preallocate(node->store, planned_bytes, &ret->preallocated_bytes, why);
-    if (err != OK)
+    bool is_refused = err == ERR_DISK_FULL;
+    if (is_refused)
+        log_every(LOG_MS, LOG_LEVEL_WARN, "node", "cannot preallocate disk space", "detail=%s", LOG_QUOTED(why->text));
+    else if (err != OK)
         return err;
 
-    read_sizes(node, ret);
+    read_sizes(node, is_refused, ret);
     if (ret->total_bytes == 0) { /* a store in memory */
         ret->spare_bytes = UINT64_MAX;
         return OK;
     }
 
     if (adjust_ballast(node, ret)) /* that changes the free space */
-        read_sizes(node, ret);
+        read_sizes(node, is_refused, ret);
 
     limit_compactions(node, hard_bytes);
     ret->level = level_of(ret, soft_bytes, hard_bytes);
     ret->reserve = measure_reserve(node, ret);
     return OK;
+}
+
+bool space_pause(void *arg, const char *text)
+{
+    struct node *node = arg;
+    log_every(LOG_MS, LOG_LEVEL_WARN, "node", "writes wait for disk space", "detail=%s", LOG_QUOTED(text));
+    if (node->space->ballast == BALLAST_PRESENT)
+        release_ballast(node);
+
+    atomic_store(&node->space->has_paused, true);
+    return node->world.wait_for_space(node->world.arg);
 }
 
 /* ---- acting on a measurement: loop ------------------------------------------------------------ */
@@ -706,9 +734,26 @@ bool space_update(struct node *node, const struct space_measurement *measured)
     report_full(node, measured, before);
     report_low(node, measured, before);
     disk_report(node);
-    if (measured->level != SPACE_ENOUGH)
+
+    /* If the disk has filled at once, other nodes may share it, and not have noticed yet. They could not finish the
+     * elections, and reads would stop. */
+    if (before == SPACE_ENOUGH && measured->level >= SPACE_FULL)
+        space->hand_over_ms = node->now_ms + NOTICE_MS;
+    if (measured->level != SPACE_ENOUGH && node->now_ms >= space->hand_over_ms)
         transfer_leaderships(node);
     return !had_share_left;
+}
+
+bool space_notice_pause(struct node *node)
+{
+    if (!atomic_exchange(&node->space->has_paused, false))
+        return false;
+
+    /* total_bytes is 0, so that no call waits for a share. Each is refused instead. */
+    struct space_measurement none = {
+        .table_bytes = space_table_bytes(node), .level = SPACE_SPENT, .reserve = RESERVE_LOST};
+    (void)space_update(node, &none);
+    return true;
 }
 
 /* ---- a follower without free space: loop ------------------------------------------------------ */

@@ -46,13 +46,20 @@ void space_free(struct node *node);
 void space_follow_options(struct node *node, const struct node_options *before);
 
 /* Measures the free space, creates or releases the ballast file, and tells the store how much space its compactions
- * must leave free. Also preallocates planned_bytes (space_plan) for the logs. Errors: as store_preallocate. Thread: disk */
+ * must leave free. Also preallocates planned_bytes (space_plan) for the logs.
+ * Errors: ERR_DISK_FAILED. Thread: disk */
 MUST_USE enum err space_measure(struct node *node, uint64_t planned_bytes, struct space_measurement *ret,
                                 struct why *why);
 /* Acts on a measurement: stores it, updates the alarm, reports the free space to the Raft cores, and hands over
  * leadership if space is low. Also begins a new share (space_has_share). Returns true if the old share was used up:
  * writes may have waited for the new one, and the caller must retry them. */
 bool space_update(struct node *node, const struct space_measurement *measured);
+
+/* The store_pause of the disk batches; `arg` is the node. Releases the ballast, and sleeps. Thread: disk */
+bool space_pause(void *arg, const char *text);
+/* Returns whether the running disk batch has paused since the last call. No measurement comes while it waits, so this
+ * acts as if one had found no free space. */
+bool space_notice_pause(struct node *node);
 
 bool space_is_low(const struct node *node); /* whether the level is SPACE_LOW or worse. Thread: any */
 /* Returns the space that this node can still use, in MiB, as it reports it to other members. None is left once the

@@ -44,9 +44,9 @@ void node_fail(struct node *node, enum err err, const char *text)
     node->is_failed = true;
     node_mute(&node->world);
 
-    /* These two errors mean damaged data, and their alarm must outlast the process. Save it now, because the disk
-     * thread will get no further batch. */
-    if (err == ERR_CORRUPT || err == ERR_REOPEN) {
+    /* The alarm for damaged data must outlast the process. Save it now, because the disk thread will get no further
+     * batch. */
+    if (err == ERR_CORRUPT || (err == ERR_REOPEN && store_has_damage(node->store))) {
         alarm_raise(node, NODE_ALARM_CORRUPT, "%s", text);
         alarm_save_if_changed(node);
     }

@@ -43,10 +43,11 @@ static enum err on_peer_learn(const struct net_identity *peer, struct why *why, 
     struct store_batch *batch = store_batch_new(real->store);
     store_put_peer(batch, peer->id, &row);
 
-    /* A failed write stops the node, because it is then unknown whether the row is on the disk. */
+    /* A failed write stops the node, because it is then unknown whether the row is on the disk. The loop cannot wait
+     * for disk space, so without that it only refuses the peer, which will connect again. */
     err = store_write(real->store, batch, /* sync */ true, why);
     store_batch_free(batch);
-    if (err != OK)
+    if (err != OK && err != ERR_DISK_FULL)
         real_fatal(real, err, why->text);
     return err;
 }

@@ -108,6 +108,13 @@ static bool world_pause_us(void *arg, uint64_t us)
     return true;
 }
 
+static bool world_wait_for_space(void *arg)
+{
+    enum { PAUSE_US = 200000 };
+    const struct real *real = arg;
+    return atomic_load(&real->stop_at_ms) == 0 && world_pause_us(arg, PAUSE_US);
+}
+
 static enum err ballast_set(const char *path, uint64_t bytes, struct why *why)
 {
     return bytes == 0 ? file_remove_tree(path, why) : file_reserve(path, bytes, why);
@@ -145,6 +152,16 @@ void real_fatal(void *arg, enum err err, const char *text)
     struct real *real = arg;
     if (atomic_exchange(&real->is_failed, true))
         return;
+
+    /* Nothing that waits for space has been acknowledged, so a stop may leave it unwritten. */
+    if (err == ERR_DISK_FULL && atomic_load(&real->stop_at_ms) != 0) {
+        log_warn("node", "stopping without the writes that wait for disk space", "detail=%s", LOG_QUOTED(text));
+        return;
+    }
+
+    struct why cause;
+    if (store_take_error(real->store, &cause))
+        log_warn("node", "RocksDB reports an error", "detail=%s", LOG_QUOTED(cause.text));
     log_error("node", "cannot continue, exiting", "error=%s detail=%s", err_slug(err), LOG_QUOTED(text));
     if (real_on_fatal == NULL)
         _exit(EXIT_FAILURE);
@@ -175,6 +192,7 @@ static const struct node_world real_world = {
     .set_identity = links_set_identity,
     .probe = links_probe,
     .set_ballast = world_set_ballast,
+    .wait_for_space = world_wait_for_space,
     .fatal = real_fatal,
 };
 
@@ -347,7 +365,7 @@ static enum err real_remove_leftovers(const char *data_dir, struct file_disk *re
 }
 
 /* Makes sure that the disk has enough free space to open the store, if necessary by removing unfinished files and
- * the ballast. RocksDB 7.8 aborts the process if the disk becomes full while it opens a database. */
+ * the ballast. */
 static enum err real_make_space(struct real *real, const struct node_options *options, struct node_boot *boot,
                                 struct why *why)
 {
@@ -355,6 +373,12 @@ static enum err real_make_space(struct real *real, const struct node_options *op
     enum err err = file_disk_of(options->data_dir, &disk, why);
     if (err == OK && disk.free_bytes < STORE_START_FREE_BYTES)
         err = real_remove_leftovers(options->data_dir, &disk, why);
+    if (err == OK && disk.lacks_inodes) {
+        return why_set(why, ERR_DISK_FULL,
+                       "a start needs %d free inodes in '%s': remove some files from that file system and start "
+                       "again, no data was changed",
+                       FILE_FREE_INODES, options->data_dir);
+    }
     if (err == OK && disk.free_bytes < STORE_START_FREE_BYTES && real_remove_ballast(real, boot))
         err = file_disk_of(options->data_dir, &disk, why);
 

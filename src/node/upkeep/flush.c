@@ -4,7 +4,7 @@
  *
  * RocksDB would flush by itself a little later. But it would flush only one column family, which frees no file of
  * the write-ahead log. And it would not check that the table fits on the disk: after a failed flush, all writes
- * fail. */
+ * wait, also those of deletes. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -51,7 +51,6 @@ static void flush_done(struct node_background_task *task)
     assert(flush->is_busy);
     flush->is_busy = false;
 
-    /* After ERR_DISK_FULL nothing was written, so it is safe to try again. */
     if (flush->err == ERR_DISK_FULL) {
         log_every(FULL_LOG_MS, LOG_LEVEL_WARN, "node", "cannot write the rows in memory to a table, trying again",
                   "detail=%s", LOG_QUOTED(flush->why.text));

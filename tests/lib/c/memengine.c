@@ -735,9 +735,37 @@ static bool memory_has_space(struct engine *engine, uint64_t bytes)
     return stats.disk_total_bytes == 0 || stats.disk_free_bytes >= atomic_load(&engine->reserve_bytes) + bytes;
 }
 
-static uint64_t memory_preallocate(struct engine *engine, uint64_t bytes)
+static enum err memory_preallocate(struct engine *engine, uint64_t bytes, uint64_t *ret_bytes, struct why *why)
 {
-    return disk_of(engine)->can_preallocate ? bytes : 0;
+    (void)why;
+    *ret_bytes = disk_of(engine)->can_preallocate ? bytes : 0;
+    return OK;
+}
+
+static enum err memory_poll(struct engine *engine, struct why *why)
+{
+    struct store_stats stats = {0};
+    memory_stats(engine, /* visits_files */ false, &stats);
+    if (stats.background_errors == 0)
+        return OK;
+
+    struct memdisk *disk = disk_of(engine);
+    mutex_lock(&disk->lock);
+    enum err err = write_locked(disk, BYTES_NONE, /* sync */ false, why);
+    mutex_unlock(&disk->lock);
+    return err == OK ? why_set(why, ERR_DISK_FAILED, "a compaction cannot read") : err;
+}
+
+static bool memory_must_reopen(struct engine *engine, uint64_t *spacious_since_ms)
+{
+    (void)engine, (void)spacious_since_ms;
+    return false;
+}
+
+static bool memory_take_error(struct engine *engine, struct why *ret)
+{
+    (void)engine, (void)ret;
+    return false;
 }
 
 static void memory_close(struct engine *engine)
@@ -891,6 +919,9 @@ static const struct engine_ops memory_ops = {
     .forget_cached = memory_forget_cached,
     .is_backlogged = memory_is_backlogged,
     .stats = memory_stats,
+    .poll = memory_poll,
+    .must_reopen = memory_must_reopen,
+    .take_error = memory_take_error,
     .has_space = memory_has_space,
     .preallocate = memory_preallocate,
     .log_files = memory_log_files,

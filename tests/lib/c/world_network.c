@@ -406,6 +406,12 @@ static enum err face_save_alarms(void *arg, struct bytes text, struct why *why)
     return OK;
 }
 
+static bool face_wait_for_space(void *arg)
+{
+    (void)arg;
+    return false; /* a simulated batch cannot sleep */
+}
+
 static enum err face_set_ballast(void *arg, uint64_t bytes, struct why *why)
 {
     struct machine *machine = arg;
@@ -450,6 +456,7 @@ const struct node_world machine_face = {
     .probe = face_probe,
     .save_alarms = face_save_alarms,
     .set_ballast = face_set_ballast,
+    .wait_for_space = face_wait_for_space,
     .fatal = face_fatal,
 };
 

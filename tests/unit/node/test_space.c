@@ -537,6 +537,24 @@ START_TEST(an_election_waits_for_space)
 }
 END_TEST
 
+/* The others notice later. If they were given the leadership meanwhile, they could not store their votes. */
+START_TEST(a_leader_stays_when_a_shared_disk_fills_at_once)
+{
+    struct world *world = world_of(3, 4);
+    node_id leader = world_elect(world, 0);
+    world_run(world, 2000);
+    leave(world, leader, MIB);
+    world_run(world, 1500);
+    ck_assert(has_alarm(world, leader, "hard_free_bytes"));
+    for (node_id id = 1; id <= 3; id++)
+        if (id != leader)
+            leave(world, id, MIB);
+    world_run(world, 10000);
+    ck_assert_uint_eq(world_leader(world, 0), leader);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_full_follower_that_is_behind_answers_reads)
 {
     struct world *world = world_of(3, 4);
@@ -581,14 +599,14 @@ END_TEST
 
 Suite *suite_space(void)
 {
-    return UNIT_SUITE("space", 60, a_full_disk_frees_its_ballast, the_ballast_is_made_again_when_there_is_space,
-                      a_small_disk_has_no_ballast, a_full_follower_refuses_appends, a_full_follower_accepts_deletes,
-                      a_full_follower_accepts_appends_that_need_it, consumers_and_jobs_do_not_fill_the_disk,
-                      deletes_leave_the_last_bytes, a_burst_does_not_fill_the_disk,
-                      a_leader_that_refuses_deletes_hands_over, a_leader_stays_if_no_majority_has_room,
-                      a_leader_with_room_refuses_what_the_others_cannot_take, one_full_voter_of_two_is_enough_to_refuse,
-                      a_full_follower_that_is_behind_takes_no_deletes, timers_leave_the_reserve_to_deletes,
-                      a_node_without_a_free_byte_reads_and_recovers, an_election_waits_for_space,
-                      refused_entries_take_no_space, a_full_follower_that_is_behind_answers_reads,
-                      a_follower_without_free_space_stores_what_a_new_leader_needs);
+    return UNIT_SUITE(
+        "space", 60, a_full_disk_frees_its_ballast, the_ballast_is_made_again_when_there_is_space,
+        a_small_disk_has_no_ballast, a_full_follower_refuses_appends, a_full_follower_accepts_deletes,
+        a_full_follower_accepts_appends_that_need_it, consumers_and_jobs_do_not_fill_the_disk,
+        deletes_leave_the_last_bytes, a_burst_does_not_fill_the_disk, a_leader_that_refuses_deletes_hands_over,
+        a_leader_stays_if_no_majority_has_room, a_leader_with_room_refuses_what_the_others_cannot_take,
+        one_full_voter_of_two_is_enough_to_refuse, a_full_follower_that_is_behind_takes_no_deletes,
+        timers_leave_the_reserve_to_deletes, a_node_without_a_free_byte_reads_and_recovers, an_election_waits_for_space,
+        a_leader_stays_when_a_shared_disk_fills_at_once, refused_entries_take_no_space,
+        a_full_follower_that_is_behind_answers_reads, a_follower_without_free_space_stores_what_a_new_leader_needs);
 }

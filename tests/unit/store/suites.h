@@ -19,6 +19,7 @@ Suite *suite_record(void);
 Suite *suite_rocks(void);
 Suite *suite_rows(void);
 Suite *suite_tables(void);
+Suite *suite_full(void);
 Suite *suite_threads(void);
 Suite *suite_wal(void);
 

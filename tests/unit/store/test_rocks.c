@@ -595,7 +595,8 @@ START_TEST(a_failed_change_of_options_keeps_the_manifest)
 
     block_manifest_switch(&f, true);
     disable_compactions(rocks, ROCKS_DEFAULT, "false");
-    ck_assert(atomic_load(&rocks->has_background_failure));
+    assert_err(store_poll(f.store, &f.why), ERR_DISK_FAILED);
+    ck_assert_msg(strstr(f.why.text, ".dbtmp") != NULL, "%s", f.why.text);
     for (int ms = 0; ms < COMPACTION_WAIT_MS && !is_compacting(rocks) && rocks_background_errors(rocks) == 0; ms++)
         usleep(1000);
     fixture_close(&f);

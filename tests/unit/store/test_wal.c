@@ -746,7 +746,7 @@ START_TEST(a_start_without_space_writes_no_table)
 }
 END_TEST
 
-/* Writes a batch while no file may grow. As on a full disk, the write to the write-ahead log fails. */
+/* Writes a batch while no file may grow. The write to the write-ahead log fails with EFBIG. */
 static enum err write_without_space(struct fixture *f)
 {
     struct rlimit before;

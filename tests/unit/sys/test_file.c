@@ -267,7 +267,7 @@ END_TEST
 
 START_TEST(disk_space_is_reported_and_reserved)
 {
-    struct file_disk disk = {0, 0};
+    struct file_disk disk = {0};
     struct stat status;
     ck_assert_int_eq(file_reserve(in_dir("ballast"), 1 << 20, NULL), OK);
     ck_assert_int_eq(stat(in_dir("ballast"), &status), 0);
