@@ -7,7 +7,7 @@ import os
 from .daemon import BUILD, Skip
 
 LIBRARY = os.path.join(BUILD, "tools", "preload.so")
-KINDS = ("open", "allocation", "thread")
+KINDS = ("open", "allocation", "thread", "space", "quota")
 CALLS, FAIL_FROM, FAIL_COUNT = range(3)  # the numbers of each kind
 
 

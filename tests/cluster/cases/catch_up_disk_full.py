@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """The disk of a node that catches up is full. Later, its disk stalls, and the node pauses until the sender gives
-up. The node never reports success too early: it waits, or stops and starts again, and catches up when the disk
-works."""
+up. The node never reports success too early: it waits, and catches up when the disk works."""
 import time
 
-from tests.lib import faults
+from tests.lib import faults, happens
 from tests.lib.behind import SNAP, Behind
 from tests.lib.context import expect, wait_until
 
@@ -21,38 +20,16 @@ SETTINGS = {
 
 
 def one_round(context, cluster, behind, disk):
-    """Returns how often the node stopped while its disk was full."""
     third = behind.third
     behind.leave().miss(full=True)
     leave = context.random.choice([0, 200 << 10, 700 << 10])
     third.start()
     wait_until(lambda: behind.offered() or not third.is_running(), 30, "a transfer begins")
     disk.fill(leave)
-    stops, was_whole = 0, False
-    end = time.monotonic() + 12
-    while time.monotonic() < end and not was_whole:
-        if not third.is_running():
-            expect(
-                third.process.returncode in (70, 71, 1),
-                f"node 3 ended with {third.process.returncode}\n{third.log_tail(15)}",
-            )
-            stops += 1
-            third.start()
-            time.sleep(1)
-        was_whole = third.is_running() and behind.is_caught_up()
-        time.sleep(0.2)
+    happens(lambda: not third.is_running() or behind.is_caught_up(), 12, pause=0.2)
+    expect(third.is_running(), f"node 3 has ended\n{third.log_tail(15)}")
     disk.empty()
-    if not third.is_running():
-        stops += 1
-        third.start()
-    try:
-        behind.wait_whole(60)
-    except Exception:
-        expect(not third.is_running(), f"node 3 runs, but has not caught up\n{third.log_tail(15)}")
-        stops += 1
-        third.start()  # it stopped because of the full disk, after space was freed
-        behind.wait_whole(60)
-    return stops
+    behind.wait_whole(60)
 
 
 def given_up(behind):
@@ -83,9 +60,10 @@ def run(context):
     disk = faults.SmallDisk(context, cluster.node(3).data_dir, 64)
     cluster.start()
     behind = Behind(context, cluster).fill()
-    end, stops = time.monotonic() + context.seconds, []
-    while not stops or time.monotonic() < end:
-        stops.append(one_round(context, cluster, behind, disk))
+    end, rounds = time.monotonic() + context.seconds, 0
+    while rounds == 0 or time.monotonic() < end:
+        one_round(context, cluster, behind, disk)
+        rounds += 1
     out_of_time(context, cluster, behind)
-    context.note(f"{len(stops)} transfers met a full disk, node 3 stopped {sum(stops)} times")
+    context.note(f"{rounds} transfers met a full disk")
     context.finish(cluster)

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Another program takes all free space between two measurements of a node, and large messages arrive before the next
-one. The node does not write beyond the space that it has preallocated, so it keeps running. It stores messages again
+one. The node does not write beyond the space that it has preallocated, so no write fails. It stores messages again
 when space returns."""
 import os
 import shutil
@@ -41,7 +41,7 @@ def take_all_space(disk):
 
 
 def run(context):
-    # With so much memory, no flush is due. A table that meets a full disk does end the node.
+    # With so much memory, no flush is due.
     cluster = context.cluster(1, slot_count=1, settings={"storage": STORAGE | {"memory_bytes": "256MiB"}})
     node, disk = cluster.nodes[0], faults.SmallDisk(context, os.path.join(context.directory, "data"), DISK_MIB)
     os.makedirs(os.path.join(disk.directory, "node"), 0o750)
@@ -58,6 +58,7 @@ def run(context):
         except NO_REPLY:
             pass  # the message waits for space
         expect(node.is_running(), "the node has exited")
+        expect("writes wait for disk space" not in node.log_text(), "a write has met the full disk")
         expect(disk.resize(DISK_MIB << 20), "the disk has not grown")
 
     wait_until(lambda: accepts(node, 900_000), PATIENCE, "the node accepts a large send")

@@ -50,6 +50,7 @@ def run(context):
         ask(node, "POST", "/v1/admin/log:compact", {"keep": 47})  # frees no file, and writes the others again
     wait_until(delete_until_flush, PATIENCE, "the node tries a flush", pause=0)
     expect(node.is_running(), "the node has ended")
+    expect("While appending" not in node.log_text(), "RocksDB has met the full disk")
     expect(disk.free_bytes() > 2 * MIB, f"only {disk.free_bytes()} bytes are free")
 
     node.kill()

@@ -9,12 +9,13 @@ import time
 from tests.lib import happens
 from tests.lib.context import expect
 from tests.lib.daemon import Failure
-from tests.lib.preload import KINDS, Preload
+from tests.lib.preload import Preload
 
 TITLE = "a failed open, allocation or thread start"
 CI_SECONDS = 0
 SECONDS = 150
 HUNG_S = 30
+KINDS = ("open", "allocation", "thread")
 
 
 def is_alive(node):

@@ -74,7 +74,7 @@ def purge_waits(node, disk):
 
 
 def run(context):
-    _, node = context.single(settings={"storage": STORAGE})
+    cluster, node = context.single(settings={"storage": STORAGE})
     disk = faults.SmallDisk(context, node.data_dir, 500)
     # The Raft log gets its own disk. Otherwise the node would shorten it, and so make room for the purge.
     faults.SmallDisk(context, os.path.join(node.data_dir, "log"), 500)
@@ -82,6 +82,7 @@ def run(context):
     try:
         store_messages(node)
         compaction_stops(node, disk)
+        expect(cluster.metric(node, "rocksdb_background_errors") == 0, "the compaction has met the full disk")
         purge_waits(node, disk)
     except NO_REPLY:  # a node that ends closes its connections first
         expect(not happens(lambda: not node.is_running(), PATIENCE), "the node has ended")

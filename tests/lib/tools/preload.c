@@ -4,7 +4,8 @@
  * does nothing.
  *
  * Layout, little-endian, 8 bytes each: three numbers for each kind of call (opens of files and sockets, allocations,
- * threads): calls so far, the first call that fails (0: none), and how many fail in a row.
+ * threads, and twice the calls that need disk space, to fail with ENOSPC or with EDQUOT): calls so far, the first call
+ * that fails (0: none), and how many fail in a row.
  * If the variable PRELOAD_NO_IPV6 is set, there are no sockets for IPv6.
  * If PRELOAD_NO_BOOT_ID is set, the daemon cannot tell which start of which machine it runs on.
  * Thread: any. */
@@ -26,7 +27,7 @@
 
 #include "clock.c"
 
-enum kind { OPENS, ALLOCATIONS, THREADS, KINDS };
+enum kind { OPENS, ALLOCATIONS, THREADS, SPACE, QUOTA, KINDS };
 
 struct control {
     struct {
@@ -63,6 +64,36 @@ static int refused(int error)
     return -1;
 }
 
+/* ---- disk space ---------------------------------------------------------------------------------- */
+
+/* Returns the error of a call that needs disk space, or 0. The file system goes on reporting free space. */
+static int lack_of_space(void)
+{
+    int error = fails(SPACE) ? ENOSPC : 0;
+    return fails(QUOTA) ? EDQUOT : error;
+}
+
+/* The daemon overwrites its own files with pwrite, and RocksDB appends with write. The log is spared. */
+ssize_t write(int file, const void *data, size_t len)
+{
+    struct stat status;
+    bool is_data = file > STDERR_FILENO && fstat(file, &status) == 0 && S_ISREG(status.st_mode) && status.st_nlink > 0;
+    bool needs_blocks = is_data && (uint64_t)status.st_size + len > (uint64_t)status.st_blocks * 512;
+    int error = needs_blocks ? lack_of_space() : 0;
+    return error != 0 ? refused(error) : syscall(SYS_write, file, data, len);
+}
+
+int fallocate(int file, int mode, off_t offset, off_t len)
+{
+    int error = lack_of_space();
+    return error != 0 ? refused(error) : (int)syscall(SYS_fallocate, file, mode, offset, len);
+}
+
+int posix_fallocate(int file, off_t offset, off_t len)
+{
+    return fallocate(file, 0, offset, len) == 0 ? 0 : errno;
+}
+
 /* ---- opens --------------------------------------------------------------------------------------- */
 
 static int open_really(int folder, const char *path, int flags, va_list rest)
@@ -72,7 +103,8 @@ static int open_really(int folder, const char *path, int flags, va_list rest)
         mode = (mode_t)va_arg(rest, unsigned);
     if (fails(OPENS))
         return refused(EMFILE);
-    return (int)syscall(SYS_openat, folder, path, flags, mode);
+    int error = (flags & O_CREAT) != 0 ? lack_of_space() : 0;
+    return error != 0 ? refused(error) : (int)syscall(SYS_openat, folder, path, flags, mode);
 }
 
 #define OPENS_A_FILE(name, parameters, folder, path, flags)                                                            \
