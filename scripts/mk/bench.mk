@@ -28,12 +28,8 @@ $(BUILD)/tools/slow-syncs: tests/bench/slow_syncs.c
 	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -Wall -Wextra $(filter -Werror,$(WARN)) -pthread -o $@ $<
 
 .PHONY: bench-sick
-bench-sick: all $(BUILD)/tools/slow-syncs ## measure what a slow or badly connected node costs, beside etcd (ARGS=syncs); writes docs/benchmarks.md
+bench-sick: all $(BUILD)/tools/slow-syncs ## measure what a sick node, a hot channel or a full disk costs (ARGS=syncs); writes docs/benchmarks.md
 	$(Q)$(RUN_SUITE).bench.sick $(ARGS)
-
-.PHONY: bench-full-disk
-bench-full-disk: all ## measure what a shared disk that another program fills does to three nodes (ARGS=flush); needs root
-	$(Q)$(RUN_SUITE).bench.sick_full_disk $(ARGS)
 
 .PHONY: bench-restore
 bench-restore: all ## restore nine nodes in parts, and measure what each stores and sends (ARGS=--gb=10); writes docs/benchmarks.md
@@ -78,6 +74,6 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-compare ARGS='--erasures --gb 0.06 --parts all --blocked 10 --count 1 $(BRIEF_COMPARISON)'" \
 	    "once: bench-growth ARGS='--quick --seconds 1 --rounds 1 --output $(BRIEF_PAGES)/growth.md'" \
 	    "once: bench-sick ARGS='well killed --nodes 3 --only lethe --seconds 2 --output $(BRIEF_PAGES)/sick.md'" \
-	    "once: bench-full-disk ARGS='traffic --rounds 1'" \
+	    "once: bench-sick ARGS='full-disk --rounds 1 --output $(BRIEF_PAGES)/full-disk.md'" \
 	    "once: bench-restore ARGS='--gb 0.07 --output $(BRIEF_PAGES)/restore.md'" \
 	    "once: bench-limits ARGS='--scale 0.01'"

@@ -658,7 +658,7 @@ Each of these commands measures one section, and writes this page anew:
 - `make bench-compare ARGS=--nats`: the comparison with NATS.
 - `make bench-compare ARGS=--erasures`: the erasures.
 - `make bench-compare`: the comparison with etcd, RabbitMQ and Redis.
-- `make bench-sick`: the sick node.
+- `make bench-sick`: the sick node and the full disk.
 - `make bench-restore`: the restore in parts. `ARGS=--gb=10` sets its size.
 
 To write to another file instead, add `--output FILE` to `ARGS`. All figures are stored in
@@ -710,6 +710,8 @@ def write_page(path, report):
     if "sick" in report:
         sections += sick_page.page_lines(report["sick"], os.path.dirname(os.path.abspath(path)))
         origins += chat.origin_lines("The sick node", report["sick"], f"Versions: {report['sick']['versions']}")
+    if "full_disk" in report:
+        sections += sick_page.full_disk_lines(report["full_disk"])
     if "restore" in report:
         sections += restore_page.page_lines(report["restore"])
         origins += chat.origin_lines("The restore", report["restore"], f"Version: {report['restore']['versions']}")

@@ -2,7 +2,7 @@
 """bench-sick: measures what a slow, stuttering or badly connected node costs the clients of a cluster.
 
     python3 -m tests.bench.sick [CASE ...] [--nodes 3,5] [--only lethe,etcd] [--against LETHED] [--jobs N]
-                                [--seconds N] [--logs FOLDER] [--output FILE]
+                                [--seconds N] [--rounds N] [--logs FOLDER] [--output FILE]
 
 Each case gets a new cluster with the default options, behind HAProxy as in docs/guides/proxy.md, and a steady load
 that repeats no request. A CASE is the beginning of a name below. `killed` is added where a target depends on it.
@@ -35,7 +35,7 @@ from collections.abc import Callable
 
 from tests import lib
 
-from . import compare, sick_page
+from . import compare, sick_full_disk, sick_page
 from .nodes import machine
 from .sick_systems import CLIENTS, RATE, TIMEOUT, Etcd, Lethe, Load, WiredLethe
 
@@ -43,6 +43,7 @@ SICK = 1  # the id of the node with the fault
 SECONDS_BEFORE = 5  # of load before the fault
 SECONDS = 54  # of the fault
 HOT_SECONDS = 420  # in which a probation would have grown to its limit
+FULL_DISK = "full-disk"  # the case in sick_full_disk.py
 SETTLED_PART = 30 / SECONDS  # of the fault, after which the cluster must have got over it
 
 
@@ -288,7 +289,8 @@ def measure_all(runs, jobs, options):
 
 
 def parse_options():
-    cases = "\n".join(f"    {name:14}{case.title}" for name, case in CASES.items())
+    titles = {**{name: case.title for name, case in CASES.items()}, FULL_DISK: "another program fills a shared ext4"}
+    cases = "\n".join(f"    {name:14}{title}" for name, title in titles.items())
     parser = argparse.ArgumentParser(
         description=__doc__.format(cases=cases), formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -298,11 +300,12 @@ def parse_options():
     parser.add_argument("--against", type=os.path.abspath, help="the lethed of another build, beside its lethectl")
     parser.add_argument("--jobs", type=int, default=2 * os.cpu_count(), help="cases at once (default: 2 for each core)")
     parser.add_argument("--seconds", type=int, help=f"length of a fault (default: {SECONDS}, or {HOT_SECONDS})")
+    parser.add_argument("--rounds", type=int, default=sick_full_disk.ROUNDS, help="of a full disk; 0: leave it out")
     parser.add_argument("--logs", help="keep the logs of the nodes and of the proxy in this folder")
     parser.add_argument("--output", help="the page to write")
     options = parser.parse_args()
     for word in options.cases:
-        if not any(name.startswith(word) for name in CASES):
+        if not any(name.startswith(word) for name in titles):
             parser.error(f"no case begins with '{word}'")
     for program in ("haproxy", *{"etcd"}.intersection(options.only)):
         if shutil.which(program) is None:
@@ -310,11 +313,8 @@ def parse_options():
     return options
 
 
-def main():
-    os.environ["PATH"] += ":/usr/sbin:/sbin"  # not in the path of ordinary users
-    tempfile.tempdir = os.environ.setdefault("TMPDIR", "/dev/shm")
-    options = parse_options()
-    names = [name for name in CASES if name.startswith(tuple(options.cases or [""]))]
+def run_cases(names, options):
+    """Returns the exit code."""
     if "killed" not in names and any(CASES[name].target == "fast" for name in names):
         names.insert(0, "killed")
     planned = list(runs_of(names, options))
@@ -347,6 +347,28 @@ def main():
     if options.output or is_whole:
         compare.save(options.output or compare.PAGE, {"sick": report})
     return int(any(sick_page.verdict(report, run)[1] is False for run in runs))
+
+
+def run_full_disk(options):
+    """Returns the exit code. This case has its own part of the page, so it also writes that when it runs alone."""
+    result = sick_full_disk.measure(options.rounds)
+    is_reached = sick_full_disk.is_reached(result)
+    print("", sick_full_disk.table(result), "reached" if is_reached else "MISSED", sep="\n")
+    if options.output or options.rounds == sick_full_disk.ROUNDS:
+        compare.save(options.output or compare.PAGE, {"full_disk": {"table": sick_full_disk.table(result)}})
+    return int(not is_reached)
+
+
+def main():
+    os.environ["PATH"] += ":/usr/sbin:/sbin"  # not in the path of ordinary users
+    tempfile.tempdir = os.environ.setdefault("TMPDIR", "/dev/shm")
+    options = parse_options()
+    prefixes = tuple(options.cases or [""])
+    names = [name for name in CASES if name.startswith(prefixes)]
+    code = run_cases(names, options) if names else 0
+    if FULL_DISK.startswith(prefixes) and options.rounds > 0:
+        code |= run_full_disk(options)
+    return code
 
 
 if __name__ == "__main__":

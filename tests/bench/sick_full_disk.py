@@ -1,13 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Measures what a full file system does to a cluster.
-
-    python3 -m tests.bench.sick_full_disk [SITUATION ...] [--rounds N] [--json FILE]
+"""For bench-sick: measures what a full file system does to a cluster.
 
 Three nodes with the default options share an ext4. Another program takes all its free space in one call, and goes on
 taking what is freed. The situations are idle, traffic, purge, flush and compaction. In the last three, the program
-strikes when a node begins a table. A round takes half a minute. Needs root. Exits with 1 if a target is missed.
+strikes when a node begins a table. A round takes half a minute.
 """
-import argparse
 import base64
 import collections
 import concurrent.futures
@@ -26,7 +23,6 @@ import zlib
 
 from tests.lib.checks import NO_REPLY, PATIENCE, Failure, wait_until
 from tests.lib.cluster import Cluster
-from tests.lib.daemon import Skip
 from tests.lib.faults import PowerDisk
 
 ROUNDS = 4
@@ -249,10 +245,10 @@ def run_round(situation, counts):
             raise
 
 
-def measure(names=tuple(SITUATIONS), rounds=ROUNDS):
+def measure(rounds):
     """Returns {situation: {name: number}}. Call it from the main thread. Raises Skip without root."""
     ret = {}
-    for name in names:
+    for name in SITUATIONS:
         counts = collections.Counter(exits=0)
         for _ in range(rounds):
             run_round(SITUATIONS[name], counts)
@@ -289,28 +285,3 @@ def table(result):
         )
         lines.append("| " + " | ".join(map(str, cells)) + " |")
     return "\n".join(lines)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("situations", nargs="*", metavar="SITUATION")
-    parser.add_argument("--rounds", type=int, default=ROUNDS)
-    parser.add_argument("--json", metavar="FILE")
-    options = parser.parse_args()
-    if unknown := set(options.situations) - set(SITUATIONS):
-        parser.error(f"no such situation: {', '.join(sorted(unknown))}")
-
-    try:
-        result = measure(options.situations or tuple(SITUATIONS), options.rounds)
-    except Skip as reason:
-        print(f"SKIP: {reason}")
-        return 0
-    print(table(result))
-    if options.json:
-        with open(options.json, "w", encoding="utf-8") as file:
-            json.dump(result, file, indent=1)
-    return 0 if is_reached(result) else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())

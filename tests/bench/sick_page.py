@@ -165,6 +165,20 @@ def page_lines(report, folder):
     ]
 
 
+def full_disk_lines(report):
+    return [
+        "## A full disk",
+        "",
+        *paragraph(
+            "Three nodes share an ext4. Another program takes all its free space in one call, and goes on taking what"
+            " is freed. Then it gives the space back. The target is that at most 1 of 60 nodes exits, and that no"
+            " acknowledged message is lost."
+        ),
+        report["table"],
+        "",
+    ]
+
+
 # ---- the plots -----------------------------------------------------------------------------------
 def text(x, y, words, more=""):
     return f'<text x="{x:.0f}" y="{y:.0f}" fill="#333" {more}>{words}</text>'
