@@ -236,6 +236,13 @@ void read_index_arrived(struct group *group, const struct raft_read_done *done)
             continue;
         }
 
+        /* A local read cannot be left to the leader, and the entries that it would wait for are refused. */
+        if (call->read.consistency == NODE_LOCAL && done->index > group->last.index &&
+            space_refuses_replication(group->node)) {
+            waiter_finish(group->node, call, ERR_UNREADY, "this node's replica is behind, because its disk is full");
+            continue;
+        }
+
         call->priv.index = MAX(done->index, call->read.min_index);
         wait_until_call_index_applied(group, call);
     }

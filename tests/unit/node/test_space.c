@@ -562,6 +562,14 @@ START_TEST(a_full_follower_that_is_behind_answers_reads)
     fill(world, full);
     ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
     ck_assert_int_eq(read_err(world, full), OK);
+
+    /* Only the node itself can answer a local read. It says at once that it cannot. */
+    struct test_call call;
+    world_run(world, 6000);
+    ck_assert_int_eq(test_call_read(world, full, &call, 0, NODE_LOCAL, /* min_index */ 0, 5000), OK);
+    test_wait(world, &call, 1000);
+    ck_assert_int_eq(call.call.err, ERR_UNREADY);
+    test_call_done(&call);
     world_free(world);
 }
 END_TEST
