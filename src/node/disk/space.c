@@ -29,6 +29,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/hash.h"
 #include "node/disk/disk.h"
 #include "node/disk/space.h"
 #include "node/health/alarm.h"
@@ -100,6 +101,8 @@ struct space {
     bool uses_reserve;         /* the last measurement was not RESERVE_UNUSED */
     /* Set when the reserve comes into use: the measured written_bytes at that time, and the size of the reserve. */
     uint64_t written_before_reserve, reserve_bytes;
+
+    uint64_t pause_text_hash; /* of the error that space_pause has logged last */
 
     atomic_bool has_paused; /* see space_notice_pause */
 
@@ -549,7 +552,10 @@ enum err space_measure(struct node *node, uint64_t planned_bytes, struct space_m
 bool space_pause(void *arg, const char *text)
 {
     struct node *node = arg;
-    log_every(LOG_MS, LOG_LEVEL_WARN, "node", "writes wait for disk space", "detail=%s", LOG_QUOTED(text));
+    uint64_t text_hash = hash64_of(bytes_of_string(text), 0);
+    if (text_hash != node->space->pause_text_hash) /* the write is tried several times a second */
+        log_warn("node", "writes wait for disk space", "detail=%s", LOG_QUOTED(text));
+    node->space->pause_text_hash = text_hash;
     if (node->space->ballast == BALLAST_PRESENT)
         release_ballast(node);
 
