@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* lethed: runs a node. Blocks signals, starts the logger's thread, the node and the HTTP server in this order, waits
  * for a signal, and stops them again. It also dispatches the subcommands dump, restore and token. */
+#include "base/alloc.h"
 #include "config/config.h"
 #include "http/http.h"
 #include "lethed.h"
@@ -18,7 +19,9 @@
 
 #include <errno.h>
 #include <malloc.h>
+#include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -99,20 +102,36 @@ static int run_printing_action(const struct config *config, enum config_action a
 
 /* ---- running ----------------------------------------------------------------------------------- */
 
+/* In the environment of a process that restart_process has started. */
+#define RESTARTED "LETHED_RESTARTED"
+
+static atomic_bool is_stopping;
+
 /* Replaces this process with a new instance of the same program, which recovers as after a crash. The process id
  * stays the same, so a service manager does not notice. Returns only if that fails. */
 static void restart_process(char **argv)
 {
-    log_report_repeats(/* at_exit */ true); /* the counts of suppressed log lines would be lost */
-    execv("/proc/self/exe", argv);          /* no descriptors leak: all files are opened with O_CLOEXEC */
+    /* Other threads still run, so setenv is not safe. */
+    size_t count = 0;
+    while (environ[count] != NULL)
+        count++;
+    char **environment = alloc_zero((count + 2) * sizeof(*environment));
+    memcpy(environment, environ, count * sizeof(*environment));
+    static char mark[] = RESTARTED "=1";
+    environment[count] = getenv(RESTARTED) == NULL ? mark : NULL;
+
+    log_report_repeats(/* at_exit */ true);      /* the counts of suppressed log lines would be lost */
+    execve("/proc/self/exe", argv, environment); /* no descriptors leak: all files are opened with O_CLOEXEC */
     log_error("lethed", "cannot start again", "detail=%s", strerror(errno));
+    free(environment);
 }
 
 /* The node calls this when it cannot continue. Ends the process, or restarts it. arg is argv. May run on any thread. */
 static void on_fatal(enum err err, const char *text, void *arg)
 {
-    /* ERR_REOPEN: the store refuses all writes until it is opened again. The new process does that. */
-    if (err == ERR_REOPEN) {
+    /* ERR_REOPEN: the store refuses all writes until it is opened again. ERR_DISK_FULL: a write of the loop could not
+     * wait for space. The new process does both, but it would not know of a stop. */
+    if ((err == ERR_REOPEN || err == ERR_DISK_FULL) && !atomic_load(&is_stopping)) {
         log_error("lethed", "restarting the process to open the database again", "detail=%s", LOG_QUOTED(text));
         restart_process(arg);
     }
@@ -228,6 +247,22 @@ static enum err start_node(struct running *running, struct node_member *members,
     return node_start(&options, &running->node, why);
 }
 
+/* Like start_node. An operator's start fails on a full disk, and says what it needs. But nobody would repeat a start
+ * that the process has begun by itself, so that one waits for space, until a signal asks it to stop. */
+static enum err start_node_or_wait(struct running *running, struct node_member *members, struct signal_source *signals,
+                                   struct why *why)
+{
+    enum err err = start_node(running, members, why);
+    while (err == ERR_DISK_FULL && getenv(RESTARTED) != NULL) {
+        log_every(60000, LOG_LEVEL_WARN, "lethed", "the start waits for disk space", "detail=%s",
+                  LOG_QUOTED(why->text));
+        if (signal_wait(signals, PERIODIC_CHECK_MS) == SIGNAL_STOP)
+            break;
+        err = start_node(running, members, why);
+    }
+    return err;
+}
+
 /* Runs the daemon until it is stopped. Returns the exit code. */
 static int run_daemon(int argc, char **argv, struct config *config)
 {
@@ -256,7 +291,7 @@ static int run_daemon(int argc, char **argv, struct config *config)
     if (err == OK && setup_check_files(config, SETUP_ALLOW_EXPIRED, &why) != OK)
         err = ERR_BAD_CONFIG; /* report bad files before the data directory is opened */
     if (err == OK)
-        err = start_node(&running, members, &why);
+        err = start_node_or_wait(&running, members, &signals, &why);
     if (err == OK) {
         struct http_options http_options = setup_http(config);
         http_options.config = running.config_view->values;
@@ -266,6 +301,7 @@ static int run_daemon(int argc, char **argv, struct config *config)
 
     if (err == OK) {
         serve_until_stop_signal(&signals, &running);
+        atomic_store(&is_stopping, true);
         log_info("lethed", "stopping");
         notify_manager(NOTIFY_STOPPING);
     } else {

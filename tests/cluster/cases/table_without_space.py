@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The file system reports free space, but refuses it. So no check helps, and RocksDB cannot write a table. The node
 logs RocksDB's text, refuses sends, answers reads, and can be stopped. After ENOSPC, RocksDB resumes by itself. After
-EDQUOT, the process opens the database again. A start that meets a full disk says so."""
+EDQUOT, the process opens the database again. A start that meets a full disk says so, or waits if the
+process has begun it by itself."""
 import time
 
 from tests.lib.context import expect, wait_until
@@ -52,6 +53,16 @@ def starts_say_what_they_need(node, preload):
         node.kill()
 
 
+def own_restart_waits(node, preload):
+    """The variable marks a start that the process has begun by itself."""
+    preload.forget()
+    preload.fail("space", 1, FOREVER)
+    node.start(wrapper=(*preload.wrapper, "LETHED_RESTARTED=1"))
+    wait_until(lambda: "the start waits for disk space" in node.log_text(1), PATIENCE, "the start waits")
+    preload.forget()
+    node.wait_ready()
+
+
 def run(context):
     cluster, node = context.single(settings={"storage": {"ballast_bytes": 0}})
     preload, client = Preload(node), context.client(cluster)
@@ -73,5 +84,5 @@ def run(context):
     fail_a_flush(cluster, client, preload, "space", "No space left on device")
     expect(node.stop() == 0, node.log_tail())
     starts_say_what_they_need(node, preload)
-    restart(node, preload)
+    own_restart_waits(node, preload)
     context.finish(cluster)
