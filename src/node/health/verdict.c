@@ -23,7 +23,6 @@ static int compare_durations(const void *a, const void *b)
 /* Returns the rank-th shortest of `count` delays, or FRAME_DELAY_MAX_MS if there are too few. Sorts them. */
 static uint16_t nth_shortest(uint16_t *delays_ms, uint32_t count, uint32_t rank)
 {
-    assert(rank > 0);
     qsort(delays_ms, count, sizeof(*delays_ms), compare_durations);
     return count < rank ? FRAME_DELAY_MAX_MS : delays_ms[rank - 1];
 }
@@ -70,9 +69,10 @@ static bool is_due_to_work(const struct node_verdict *delay, const struct frame_
 
     /* A lack of CPU time delays a ping only by a few of the loop's pauses. Those within the margin are not seen. */
     bool can_lack_cpu = !is_much_longer(delay->own_ms, slow->pauses_ms + VERDICT_MARGIN_MS);
+    bool fills_link = may_do_more(slow, fast, FRAME_WORK_SENT, VERDICT_LIGHT_KIB) ||
+                      may_do_more(slow, fast, FRAME_WORK_RECEIVED, VERDICT_LIGHT_KIB);
     return (can_lack_cpu && may_do_more(slow, fast, FRAME_WORK_CPU, VERDICT_LIGHT_CPU_MS)) ||
-           may_do_more(slow, fast, FRAME_WORK_SENT, VERDICT_LIGHT_KIB) ||
-           may_do_more(slow, fast, FRAME_WORK_RECEIVED, VERDICT_LIGHT_KIB);
+           (fills_link && delay->cause != NODE_PAUSES);
 }
 
 /* ---- a slow node ------------------------------------------------------------------------------ */
@@ -145,7 +145,7 @@ static struct node_verdict judge_delay(const struct observations *seen, enum nod
     /* What a request waits for besides is added to both sides: a delay that is small beside that does not matter. */
     static const enum node_cause parts[] = {NODE_SLOW_SYNCS, NODE_SLOW_READS, NODE_SLOW_PINGS};
     uint32_t rest_ms = cause == NODE_FAR ? 0 : own_time_to_majority(seen, NODE_FAR);
-    for (size_t i = 0; i < ARRAY_LEN(parts); i++)
+    for (size_t i = 0; i < ARRAY_LEN(parts) && cause != NODE_HUNG_DISK; i++) /* a hang cannot wait for their pings */
         rest_ms += parts[i] == cause ? 0 : delay_of_majority(seen, parts[i]);
 
     /* The thread that times the disk stands still whenever the process does, as under a CPU quota. Pings show that. */

@@ -253,6 +253,13 @@ START_TEST(slow_syncs_count_only_if_a_faster_peer_syncs_as_often)
 }
 END_TEST
 
+START_TEST(traffic_explains_no_pause)
+{
+    struct measured measured = {.count = 3, .pauses_ms = {[1] = 400}, .work = {[1][FRAME_WORK_SENT] = 9000}};
+    ck_assert_int_eq(verdict_at(&measured, 1).cause, NODE_PAUSES);
+}
+END_TEST
+
 START_TEST(cpu_time_explains_no_ping_without_pauses)
 {
     struct measured measured = {
@@ -446,17 +453,17 @@ END_TEST
 
 Suite *suite_verdict(void)
 {
-    return UNIT_SUITE("verdict", 60, a_slow_disk_is_named_with_both_times,
-                      a_difference_that_no_user_notices_is_no_fault, a_bad_link_is_blamed_on_both_ends,
-                      slow_links_of_one_node_are_blamed_on_that_node_alone, the_links_of_an_unsound_node_are_not_blamed,
-                      every_cut_with_a_way_around_it_is_noticed, a_slow_node_stays_slow_while_another_is_down,
-                      only_a_minority_is_slow, a_far_node_excuses_no_slow_disk, no_node_is_slow_because_of_distances,
-                      pauses_count_if_they_are_long_and_only_on_this_node,
-                      two_slower_nodes_have_no_verdict_while_one_is_down, a_node_that_is_alone_has_no_verdict,
-                      a_short_delay_is_no_fault, a_delay_counts_only_if_a_faster_peer_works_harder,
-                      a_busy_leader_with_a_slow_disk_is_degraded, load_neither_worsens_nor_ends_a_verdict,
-                      the_queue_of_a_busy_node_is_no_bad_link, cpu_time_explains_no_ping_without_pauses,
-                      slow_syncs_count_only_if_a_faster_peer_syncs_as_often, small_bursts_hide_no_slow_network,
-                      bytes_explain_a_slow_disk_only_while_they_last, the_bytes_of_clients_explain_slow_pings,
-                      many_reads_explain_slow_reads, a_busy_loop_sees_pauses_in_every_phase);
+    return UNIT_SUITE(
+        "verdict", 60, a_slow_disk_is_named_with_both_times, a_difference_that_no_user_notices_is_no_fault,
+        a_bad_link_is_blamed_on_both_ends, slow_links_of_one_node_are_blamed_on_that_node_alone,
+        the_links_of_an_unsound_node_are_not_blamed, every_cut_with_a_way_around_it_is_noticed,
+        a_slow_node_stays_slow_while_another_is_down, only_a_minority_is_slow, a_far_node_excuses_no_slow_disk,
+        no_node_is_slow_because_of_distances, pauses_count_if_they_are_long_and_only_on_this_node,
+        two_slower_nodes_have_no_verdict_while_one_is_down, a_node_that_is_alone_has_no_verdict,
+        a_short_delay_is_no_fault, a_delay_counts_only_if_a_faster_peer_works_harder,
+        a_busy_leader_with_a_slow_disk_is_degraded, load_neither_worsens_nor_ends_a_verdict,
+        the_queue_of_a_busy_node_is_no_bad_link, cpu_time_explains_no_ping_without_pauses, traffic_explains_no_pause,
+        slow_syncs_count_only_if_a_faster_peer_syncs_as_often, small_bursts_hide_no_slow_network,
+        bytes_explain_a_slow_disk_only_while_they_last, the_bytes_of_clients_explain_slow_pings,
+        many_reads_explain_slow_reads, a_busy_loop_sees_pauses_in_every_phase);
 }
