@@ -83,6 +83,14 @@ void transfer_tick(struct raft *raft)
         return;
     }
 
+    /* A target that has become unwilling ignores TAKE_OVER. A leader that must go would leave the group without one. */
+    const struct progress *target = member_peer(raft, raft->transfer_to);
+    node_id heir = raft->leaving && target != NULL && target->unable ? find_heir(raft, /* min_match */ 0) : 0;
+    if (heir != 0) {
+        begin_transfer(raft, heir);
+        return;
+    }
+
     if (++raft->transfer_elapsed >= raft->options.election_ticks) {
         if (raft->leaving)
             state_become_follower(raft, raft->term, /* leader */ 0);

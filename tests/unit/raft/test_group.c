@@ -652,6 +652,19 @@ START_TEST(a_leader_that_may_not_lead_transfers)
 }
 END_TEST
 
+START_TEST(a_leaving_leader_replaces_a_target_that_has_become_unwilling)
+{
+    start_three_led_by_1();
+    raft_may_lead(raft_of(2), RAFT_LEAD_LAST, DISK_FREE_MB);
+    ck_assert_int_eq(raft_transfer(raft_of(1), 2), OK); /* node 1 does not know it yet */
+    raft_may_lead(raft_of(1), RAFT_LEAD_NO, DISK_FREE_MB);
+    for (int i = 0; i < ELECTION_TICKS / 2; i++)
+        group_tick(&group, 1);
+    ck_assert_uint_eq(group_leader(&group), 3);
+    group_done(&group);
+}
+END_TEST
+
 START_TEST(the_last_choice_campaigns_after_the_others)
 {
     start_three_led_by_1();
@@ -1001,11 +1014,12 @@ Suite *suite_group(void)
         a_read_of_a_single_voter_costs_no_packet, a_read_of_a_learner_brings_it_the_commit_index,
         only_the_leader_transfers_and_only_to_another_member, a_transfer_replaces_an_active_leader,
         a_transfer_to_an_unreachable_node_times_out, a_leader_that_may_not_lead_transfers,
-        the_last_choice_campaigns_after_the_others, a_change_needs_the_leader_and_other_valid_members,
-        a_node_learns_then_votes_then_leaves, a_single_voter_adds_a_second_one, a_joint_configuration_ends_once,
-        a_leader_that_is_replaced_steps_down, a_leaving_leader_steps_down_if_its_heir_is_removed,
-        a_removed_leader_can_still_win_an_election, a_leader_without_a_vote_stays_while_all_voters_are_quarantined,
-        an_install_catches_up_a_follower, an_install_that_is_not_needed_is_not_offered,
-        a_second_offer_does_not_replace_a_running_install, a_quarantined_node_neither_reads_nor_campaigns,
-        a_quarantined_node_counts_until_others_allow_its_install, a_quarantined_node_leads_only_to_hand_over_its_log);
+        the_last_choice_campaigns_after_the_others, a_leaving_leader_replaces_a_target_that_has_become_unwilling,
+        a_change_needs_the_leader_and_other_valid_members, a_node_learns_then_votes_then_leaves,
+        a_single_voter_adds_a_second_one, a_joint_configuration_ends_once, a_leader_that_is_replaced_steps_down,
+        a_leaving_leader_steps_down_if_its_heir_is_removed, a_removed_leader_can_still_win_an_election,
+        a_leader_without_a_vote_stays_while_all_voters_are_quarantined, an_install_catches_up_a_follower,
+        an_install_that_is_not_needed_is_not_offered, a_second_offer_does_not_replace_a_running_install,
+        a_quarantined_node_neither_reads_nor_campaigns, a_quarantined_node_counts_until_others_allow_its_install,
+        a_quarantined_node_leads_only_to_hand_over_its_log);
 }
