@@ -110,12 +110,17 @@ def purge_and_backup(system, end):
         time.sleep(10)
 
 
-def rolling_restart(system, _end):
+def rolling_restart(system, _end, as_pods=False):
     for node in system.cluster.nodes:
         node.wait_ready(path="/readyz?maintenance=1")
         system.restarting = node.id
+        if as_pods:
+            system.set_in_service(node.id, False)
+            time.sleep(1)
         lib.equal(node.stop(), 0, "the exit code")
         node.start(system.wrapper(node.id)).wait_ready(path="/readyz")
+        if as_pods:
+            system.set_in_service(node.id, True)
         time.sleep(3)
     system.restarting = None
 
@@ -125,7 +130,7 @@ def unequal_disks(slow_ids):
         for node_id in system.ids:
             system.delay_syncs(node_id, 0.035 if node_id in slow_ids(system.ids) else 0.001)
         time.sleep(0.3 * (end - time.monotonic()))
-        rolling_restart(system, end)
+        rolling_restart(system, end, as_pods=True)
 
     return fault
 

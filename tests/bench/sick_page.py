@@ -132,7 +132,8 @@ def harmless_lines(report, cases):
     return [
         *paragraph(
             f"In the next cases, one channel gets all the sends that its leader can take, for {report['hot_seconds']}"
-            " seconds. Or the disks are unequal, with 1 ms for the other syncs, and the nodes restart in turn. The"
+            " seconds. Or the disks are unequal, with 1 ms for the other syncs, and the nodes restart in turn."
+            " As in Kubernetes, a node then gets no new requests from before its stop until it is ready. The"
             " table shows the verdicts; the alarms; the failed probes of nodes that did not restart; the failed"
             " requests; and"
             " the moves of leaders. With a hot channel, all must be 0. With unequal disks, the middle three must."

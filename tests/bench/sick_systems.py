@@ -10,6 +10,7 @@ import pathlib
 import re
 import shutil
 import signal
+import socket
 import tempfile
 import time
 import types
@@ -40,7 +41,7 @@ def proxy_configuration(port, addresses):
         (r"(    server .*\n)+", servers),
         (r"bind .*", f"bind 127.0.0.1:{port}"),
         (r" ssl ca-file \S+", ""),
-        (r"user haproxy", "nbthread 1"),
+        (r"user haproxy", "nbthread 1\n    stats socket unix@admin.sock level admin"),
     ):
         text, count = re.subn(pattern, replacement, text)
         lib.check(count, f"proxy.md no longer has '{pattern}'")
@@ -81,6 +82,13 @@ class System(contextlib.ExitStack):
         )
         for channel in range(CHANNELS):
             lib.retry(lambda: lib.ask(self.port, *self.send(channel), lib.JSON).status < 300, 60, "a send succeeds")
+
+    def set_in_service(self, node_id, is_in_service):
+        """Lets the proxy send new requests to the node, or not, as Kubernetes does before it stops a pod."""
+        with socket.socket(socket.AF_UNIX) as proxy:
+            proxy.connect(str(self.folder / "admin.sock"))
+            proxy.sendall(f"set server ready/db{node_id} state {'ready' if is_in_service else 'drain'}\n".encode())
+            lib.equal(proxy.recv(1000).strip(), b"", "the reply of HAProxy")
 
     def delay_syncs(self, node_id, seconds):
         self.sync_delays[node_id].numbers[0] = round(seconds * 1e6)
