@@ -112,13 +112,13 @@ def fault_lines(report, cases):
 
 
 def calm_lines(report, cases):
-    builds = {"lethe": "", "other": ", earlier build"}
+    builds = {"lethe": "", "other": ", no rule"}
     columns = {f"{nodes} nodes{suffix}": (build, nodes) for nodes in (3, 5) for build, suffix in builds.items()}
     return [
         *paragraph(
             "In the next cases no node is worse than the others, so moving leaders would not help. The table shows the"
             " failed requests and the moves of leaders in the whole run. The target is that no more requests fail than"
-            " with an earlier build, which did not compare its nodes, and that no leader moves twice. In a rolling"
+            " with a build that does not compare its nodes (no rule), and that no leader moves twice. In a rolling"
             " restart, each replica may hand over its slot and get it back."
         ),
         *table(report, cases, "case", columns, lambda run: f"{run['failed']:,} failed, {run['moves']:,} moves"),
