@@ -212,11 +212,13 @@ static void sample_work(struct node *node)
     health->sampled_ms = node->now_ms;
 }
 
-/* The upper bound ignores small bursts, which delay too few pings. A large one can delay them for several seconds. */
+/* The upper bound spreads the busiest seconds over as many as a verdict needs: a burst also delays the pings after it. */
 static struct frame_work work_bounds(const struct samples *work)
 {
-    uint16_t often = window_rank(work, WORK_WINDOW, AT_LEAST_RANK), most = window_rank(work, WORK_WINDOW, 1);
-    return (struct frame_work){window_rank(work, WINDOW, AT_LEAST_RANK), MAX(often, most / AT_LEAST_RANK)};
+    uint32_t busiest = 0;
+    for (size_t rank = 1; rank <= AT_LEAST_RANK; rank++)
+        busiest += window_rank(work, WORK_WINDOW, rank);
+    return (struct frame_work){window_rank(work, WINDOW, AT_LEAST_RANK), (uint16_t)(busiest / AT_LEAST_RANK)};
 }
 
 /* ---- pings ------------------------------------------------------------------------------------ */
@@ -551,8 +553,7 @@ static void announce(struct node *node, bool has_changed, bool is_on_probation)
 static void pardon_if_cleared(struct node *node)
 {
     struct health *health = node->health;
-    bool had_alarm = verdict_fitness(&health->verdict) > FITNESS_SLOWER;
-    if (!had_alarm || alarm_is_raised(node, NODE_ALARM_DEGRADED))
+    if (verdict_fitness(&health->verdict) <= FITNESS_SLOWER || alarm_is_raised(node, NODE_ALARM_DEGRADED))
         return;
 
     *health =

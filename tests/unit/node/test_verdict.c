@@ -371,11 +371,24 @@ START_TEST(small_bursts_hide_no_slow_network)
     struct world *world = world_that_knows_its_pings();
     world->delay_ms[1][2] = world->delay_ms[1][3] = 150;
     for (int burst = 0; burst < 2; burst++) {
-        node_count_traffic(world_node(world, 1), 1 << 20, 0);
+        node_count_traffic(world_node(world, 1), 1000 << 10, 0);
         ck_assert(world_run(world, 1500));
     }
     ck_assert(world_run(world, 5000));
     ck_assert_int_eq(cause_at(world, 1), NODE_SLOW_PINGS);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(busy_seconds_explain_the_pings_after_them)
+{
+    struct world *world = world_that_knows_its_pings();
+    world->delay_ms[1][2] = world->delay_ms[1][3] = 150;
+    for (int second = 0; second < 10; second++) {
+        node_count_traffic(world_node(world, 1), second < 3 ? 1000 << 10 : 0, 0);
+        ck_assert(world_run(world, 1000));
+        ck_assert_int_eq(cause_at(world, 1), NODE_WELL);
+    }
     world_free(world);
 }
 END_TEST
@@ -464,6 +477,6 @@ Suite *suite_verdict(void)
         a_busy_leader_with_a_slow_disk_is_degraded, load_neither_worsens_nor_ends_a_verdict,
         the_queue_of_a_busy_node_is_no_bad_link, cpu_time_explains_no_ping_without_pauses, traffic_explains_no_pause,
         slow_syncs_count_only_if_a_faster_peer_syncs_as_often, small_bursts_hide_no_slow_network,
-        bytes_explain_a_slow_disk_only_while_they_last, the_bytes_of_clients_explain_slow_pings,
-        many_reads_explain_slow_reads, a_busy_loop_sees_pauses_in_every_phase);
+        busy_seconds_explain_the_pings_after_them, bytes_explain_a_slow_disk_only_while_they_last,
+        the_bytes_of_clients_explain_slow_pings, many_reads_explain_slow_reads, a_busy_loop_sees_pauses_in_every_phase);
 }
