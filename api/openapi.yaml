@@ -15,7 +15,8 @@ info:
     An empty part of a path, parameter or text member is an error too, unless its schema has
     `minLength: 0`. A flag in a query is true, false, 1 or 0. A flag without `=` is true. A duration needs a unit
     (250ms, 2s, 10m, 1h, 30d, 1h30m0s); m is minutes. A time is an RFC 3339 string, a number of milliseconds since 1970, or a duration before now (-1h). The
-    `before` of a delete can be at most a day in the future. A tail with `Accept: text/event-stream` gets an empty stream
+    times of a delete can be at most a day in the future. A `+` in the query values `from_uid`, `login_uid`, `channel_id` and
+    `channel_prefix` gets 400: write `%2B` or `%20`. Every reply has `Cache-Control: no-store`. A tail with `Accept: text/event-stream` gets an empty stream
     with `retry:` instead of 503 or 504, so that a browser connects again. Errors are returned
     as application/problem+json. But the HTTP library refuses some requests before they reach an operation: malformed
     HTTP, and a request line and headers of more than 22 KiB together. It closes the connection, usually after a page
@@ -1796,7 +1797,8 @@ paths:
       description: >-
         The leader of the slot deletes the oldest messages above a limit with ordinary deletes (operator
         `retention`, reason: the name of the limit). This happens within seconds; `max_messages` and `max_bytes` may
-        be exceeded by 1/64. Rules (`/v1/retention`) can set lower limits. Ages are measured with the median of the nodes' clocks, so one wrong clock deletes nothing early.
+        be exceeded by 1/64. A lower limit of a rule (`/v1/retention`) wins, unless `override_rules` is set.
+        `in_force` of the reply shows the result. Ages are measured with the median of the nodes' clocks, so one wrong clock deletes nothing early.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -1837,7 +1839,7 @@ paths:
       operationId: getRetention
       tags:
       - channels
-      summary: Returns the retention limits of a channel. null means no limit.
+      summary: Returns the retention limits of a channel, and those in force.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -1871,14 +1873,17 @@ paths:
       operationId: removeRetention
       tags:
       - channels
-      summary: Removes all retention limits of a channel.
+      summary: Removes all retention limits of a channel, so that only the rules apply.
+      description: >-
+        If the channel has overridden rules, they now delete its older messages. `dry_run` counts these.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
+      - $ref: '#/components/parameters/dry_run'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
-          description: The limits, which are now all null.
+          description: The channel's own limits, which are now all null, and those in force.
           headers:
             X-Request-Id:
               $ref: '#/components/headers/RequestId'
@@ -2883,19 +2888,14 @@ paths:
                   description: number of messages; 0 or absent means 100, and values above 10000 mean 10000
                 stream_v2:
                   type: integer
-                  minimum: 0
-                  maximum: 0
-                  description: not supported
+                  description: asks for the content of streams too, of which Lethe has none
                 include_event_meta:
                   type: integer
-                  minimum: 0
-                  maximum: 0
-                  description: not supported
+                  description: like `stream_v2`
                 event_summary_mode:
                   type: string
                   minLength: 0
-                  maxLength: 0
-                  description: not supported
+                  description: like `stream_v2`
                 pull_mode:
                   type: integer
                   enum:
@@ -3029,7 +3029,7 @@ paths:
                 login_uid:
                   type: string
                   minLength: 0
-                  description: operator of the delete, unless the request has a token
+                  description: names the conversation of two people, with `channel_id`. It is not stored
                 start_msg_seq:
                   type: integer
                   format: int64
@@ -3362,6 +3362,11 @@ components:
             A message of a blocked user becomes a hole: its result is `is_deleted`, but no duplicate.
         import_position:
           $ref: '#/components/schemas/ImportPosition'
+        adjust_timestamp:
+          type: boolean
+          description: >-
+            If `timestamp` is before that of the channel's last message, the message gets that time, and is not refused.
+            Needs `import_position`; not with `message_seq`.
         version:
           type: integer
           format: int64
@@ -3380,8 +3385,8 @@ components:
       description: >-
         The place of a message in the history that it is imported from. Positions are ordered by `timestamp`, then by `count`.
         A channel keeps the highest one. A message with a position and without `message_seq` is stored only if its position is
-        higher; otherwise it is a duplicate with `message_seq` 0. If its time is too early, it gets that of the last
-        message. If its user is blocked, it becomes a hole. It gets 409 if a forgotten channel had the name, and
+        higher; otherwise it is a duplicate with `message_seq` 0. If its time is before that of the channel's last
+        message, it gets 422, and the later ones of its channel `batch_failed`. If its user is blocked, it becomes a hole. It gets 409 if a forgotten channel had the name, and
         `batch_failed` after an invalid message of its batch. Not in atomic batches.
       properties:
         timestamp:
@@ -3926,7 +3931,7 @@ components:
           description: Only with `include_first_message`. The oldest message that is not deleted, read after the other members.
         retention:
           type: object
-          description: The channel's own limits, if it has any. Only in lists.
+          description: Only in lists, and only if the channel has limits of its own or overrides rules.
           properties:
             max_age:
               type:
@@ -3942,6 +3947,10 @@ components:
               - integer
               - 'null'
               format: int64
+            override_rules:
+              type: boolean
+            in_force:
+              $ref: '#/components/schemas/LimitsInForce'
         skipped:
           description: >-
             Ranges of seqs that were never used, because of a restore, a forgotten channel or an import. They are neither in
@@ -3998,7 +4007,7 @@ components:
           items:
             $ref: '#/components/schemas/SeqRange'
           maxItems: 10000
-          description: may be empty only together with `keep` or `before`
+          minItems: 1
         seqs:
           type: array
           items:
@@ -4015,6 +4024,11 @@ components:
           description: >-
             Deletes all but this number of the newest messages. 0 clears the channel. It stays in lists, and its
             `last_seq` does not change.
+        since:
+          type: string
+          description: >-
+            Deletes the messages from this time on, such as -1h. With `before`, it must be the earlier one. 0 is refused.
+            A number needs no quotes.
         before:
           type: string
           description: Deletes the messages from before this time, such as -30d. A number needs no quotes.
@@ -4032,10 +4046,11 @@ components:
           type: boolean
         clamp:
           type: boolean
-          description: Ignores seqs after the last one instead of refusing the request.
+          description: Ignores seqs after the last one instead of refusing the request. Only with seqs or ranges.
       description: >-
-        Select the messages with exactly one of `start_seq` with `end_seq`, `ranges`, `seqs`, `keep` and `before`.
-        Ranges include both ends. `keep`, `before` and `clamp` depend on the messages that exist when the
+        Select the messages with exactly one of `start_seq` with `end_seq`, `ranges`, `seqs`, `keep`, and the times
+        `since` and `before`, which can be combined.
+        Ranges include both ends. `keep`, the times and `clamp` depend on the messages that exist when the
         request arrives. To be able to repeat such a delete, get its `ranges` with `dry_run`, and then send only
         these. If the list is empty, there is nothing to send. For an erasure, set `erase` in both requests.
     DeleteResult:
@@ -5228,6 +5243,10 @@ components:
           description: 'for a delete job: who asked for it'
         reason:
           type: string
+        since_timestamp:
+          type: integer
+          format: int64
+          description: only messages from this time on are deleted, in milliseconds since 1970
         before_timestamp:
           type: integer
           format: int64
@@ -6107,6 +6126,9 @@ components:
           type: string
           maxLength: 255
           description: only in channels whose ids begin so
+        since:
+          type: string
+          description: Only messages from this time on, such as -1h. A number needs no quotes.
         before:
           type: string
           description: Only messages from before this time, such as -30d. A number needs no quotes.
@@ -6138,6 +6160,9 @@ components:
           type: string
           maxLength: 255
           description: only in channels whose ids begin so
+        since:
+          type: string
+          description: Only messages from this time on, such as -1h. A number needs no quotes.
         before:
           type: string
           description: Only messages from before this time, such as -30d. A number needs no quotes.
@@ -6155,7 +6180,7 @@ components:
           type: string
           description: >-
             32 random hex digits in lower case. A repeated request with the same salt continues the same job, for example after
-            a 504. Use a new salt for each erasure. By default, the node makes one. With a salt, `before` must be an absolute time.
+            a 504. Use a new salt for each erasure. By default, the node makes one. With a salt, `since` and `before` must be absolute times.
           example: 00112233445566778899aabbccddeeff
         block:
           type: boolean
@@ -6393,14 +6418,75 @@ components:
       - end_message_seq
       - more
       - messages
+    DurationInForce:
+      type:
+      - object
+      - 'null'
+      required:
+      - value
+      - source
+      properties:
+        value:
+          type: string
+          example: 30d
+        source:
+          $ref: '#/components/schemas/LimitSource'
+        rule:
+          $ref: '#/components/schemas/LimitRule'
+    SizeInForce:
+      type:
+      - object
+      - 'null'
+      required:
+      - value
+      - source
+      properties:
+        value:
+          type: integer
+          format: int64
+        source:
+          $ref: '#/components/schemas/LimitSource'
+        rule:
+          $ref: '#/components/schemas/LimitRule'
+    LimitSource:
+      type: string
+      enum:
+      - channel
+      - rule
+    LimitRule:
+      type: string
+      description: The name of the rule. It is left out if the token does not cover all channels of that rule.
+    LimitsInForce:
+      type: object
+      description: >-
+        The limits that apply to the channel, and where each comes from. Each is the lowest of the channel's own and those of
+        the rules that it does not override. null means no limit.
+      required:
+      - max_age
+      - max_messages
+      - max_bytes
+      - max_idle
+      properties:
+        max_age:
+          $ref: '#/components/schemas/DurationInForce'
+        max_messages:
+          $ref: '#/components/schemas/SizeInForce'
+        max_bytes:
+          $ref: '#/components/schemas/SizeInForce'
+        max_idle:
+          $ref: '#/components/schemas/DurationInForce'
     Retention:
       type: object
+      description: The limits that were set on the channel itself, and those in force. null means no limit.
       required:
       - channel_type
       - channel_id
       - max_age
       - max_messages
       - max_bytes
+      - override_rules
+      - in_force
+      - held
       properties:
         channel_type:
           type: integer
@@ -6424,13 +6510,20 @@ components:
           - 'null'
           format: int64
           description: maximum size of the payloads of visible messages, in bytes
+        override_rules:
+          type: boolean
+        in_force:
+          $ref: '#/components/schemas/LimitsInForce'
+        held:
+          type: boolean
+          description: a legal hold covers the channel, so no limit deletes anything
         dry_run:
           type: boolean
           description: only in the reply to a dry run
         message_count:
           type: integer
           format: int64
-          description: with `dry_run`, the number of messages that these limits would delete now
+          description: with `dry_run`, the number of messages that the limits in `in_force` would delete now
         held_message_count:
           type: integer
           format: int64
@@ -6624,8 +6717,15 @@ components:
       - reason
     RetentionRequest:
       type: object
-      description: At least one limit. Limits that are absent or null are removed.
+      description: 'At least one limit, or `override_rules: true`. Limits that are absent or null are removed.'
       properties:
+        override_rules:
+          type: boolean
+          description: >-
+            Only the channel's own limits apply, even if a rule has lower ones. Without a limit, the messages stay forever,
+            except those with a `ttl`. A limited token overrides only the rules that it can change, also later ones. It gets
+            403 if another rule would set a limit, or if a token for more channels has set the override. While a channel
+            overrides rules, a request without this member gets 409.
         dry_run:
           type: boolean
           description: Counts the messages that these limits would delete now, and sets nothing.
@@ -7056,7 +7156,8 @@ components:
         Every node removes the messages from its data files now, and not only within `erasure.deadline`. This takes
         seconds, and the reply comes first: it has `"purged_everywhere": false`. To wait for the purge,
         use `wait_for=purged` of `GET /v1/deletes/{id}`. For everything that a user wrote, request the certificate of the job
-        until you get it. It also works for messages that were deleted before: `keep` and `before` then begin at seq 1.
+        until you get it. It also works for messages that were deleted before: `keep` and the times then also select the
+        deleted seqs up to the next messages that stay.
         Backups that began before the delete can have the messages.
       schema:
         type: boolean

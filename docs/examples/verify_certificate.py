@@ -247,7 +247,7 @@ def check_names(job, names, arguments):
     if not matches(salt, "[0-9a-f]{32}"):
         raise ValueError("the file of the salt must have only 32 hex digits")
 
-    limits = {"channel_type": arguments.channel_type, "before": arguments.before}
+    limits = {"channel_type": arguments.channel_type, "since": arguments.since, "before": arguments.before}
     if job.get("channel_prefix"):
         limits["channel_prefix"] = arguments.channel_prefix
     for name, given in limits.items():
@@ -309,7 +309,7 @@ def check(arguments, names):
     else:
         require("total" not in document, "the certificate of a delete has no 'total'")
 
-    if names or arguments.channel_type is not None or arguments.before:
+    if names or arguments.channel_type is not None or arguments.since or arguments.before:
         check_names(subject if is_job else None, names, arguments)
     replicas = check_keys(document, slots, read_keys(keys.decode(errors="replace"), subject["cluster"]))
     print_valid(
@@ -321,6 +321,8 @@ def print_valid(document, names, signers):
     if document.get("total", {}).get("message_count") == 0:
         print("NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.")
     print(f"VALID: {signers} have signed what follows.")
+    if document.get("job", {}).get("since") or document.get("job", {}).get("before"):
+        print("The job has deleted only the messages of a limited time: see 'since' and 'before'.")
     if names:
         print(f"The names fit: {json.dumps(names)}. The other conditions of the erasure are in 'job'.")
     elif "total" in document:
@@ -351,7 +353,8 @@ def main():
     parser.add_argument("--channel-id", action=Once, help="the channel that it has erased")
     parser.add_argument("--channel-prefix", action=Once, help="the prefix of the channels that it has erased")
     parser.add_argument("--channel-type", action=Once, type=int, help="the type of channels that it was limited to")
-    parser.add_argument("--before", action=Once, type=fixed_time, help="the time that it was limited to")
+    parser.add_argument("--since", action=Once, type=fixed_time, help="the start of the time that it was limited to")
+    parser.add_argument("--before", action=Once, type=fixed_time, help="the end of that time")
     arguments = parser.parse_args()
 
     sys.stdout.reconfigure(errors="backslashreplace")

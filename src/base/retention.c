@@ -67,6 +67,12 @@ void retention_rule_fields(struct codec *codec, struct retention_rule *rule)
     codec_check(codec, retention_check_rule(rule, NULL) == OK);
 }
 
+void channel_limits_fields(struct codec *codec, struct channel_limits *limits)
+{
+    CODEC_NUMBERS(codec, &limits->own.max_age_ms, &limits->own.max_messages, &limits->own.max_bytes);
+    codec_u32(codec, &limits->overrides, REACH_MAX);
+}
+
 void retention_rules_fields(struct codec *codec, struct retention_rules *rules)
 {
     CODEC_NUMBERS(codec, &rules->revision);
@@ -98,12 +104,26 @@ static void lower_limit(uint64_t *limit, uint64_t other)
         *limit = other;
 }
 
-struct retention retention_of(const struct retention_rules *rules, struct channel channel, struct retention own)
+bool retention_rule_matches(const struct retention_rule *rule, struct channel channel)
 {
+    return type_filter_matches(rule->channel_type, channel.type) && bytes_has_prefix(channel.id, rule->channel_prefix);
+}
+
+bool retention_rule_is_overridden(const struct retention_rule *rule, const struct channel_limits *limits)
+{
+    if (limits->overrides < REACH_LIMITED)
+        return limits->overrides == REACH_ALL;
+
+    /* The channel's id begins with both the token's prefix and the rule's, so their lengths say which covers which. */
+    return rule->is_of_limited_token && rule->channel_prefix.len >= limits->overrides - REACH_LIMITED;
+}
+
+struct retention retention_of(const struct retention_rules *rules, struct channel channel, struct channel_limits limits)
+{
+    struct retention own = limits.own;
     for (uint32_t i = 0; i < rules->count; i++) {
         const struct retention_rule *rule = &rules->items[i];
-        if (!type_filter_matches(rule->channel_type, channel.type) ||
-            !bytes_has_prefix(channel.id, rule->channel_prefix))
+        if (!retention_rule_matches(rule, channel) || retention_rule_is_overridden(rule, &limits))
             continue;
 
         lower_limit(&own.max_age_ms, rule->limits.max_age_ms);

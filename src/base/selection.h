@@ -43,6 +43,7 @@ static inline bool type_filter_matches(struct type_filter filter, uint8_t type)
 
 struct selection {
     struct bytes from_uid; /* only messages of these users: their names, ascending, with separators between them */
+    uint64_t since_ms;     /* only messages from this time on; 0: all */
     uint64_t before_ms;    /* only messages from before this time; 0: all */
     struct type_filter channel_type; /* only channels of this type */
     struct bytes channel_prefix;     /* only channels whose ids have this prefix */
@@ -75,8 +76,15 @@ static inline struct fields selection_fields(const struct selection *selection)
         {"names_hash", FIELD_BYTES, FIELD_AT(selection, names_hash), SELECTION_HASH_DIGITS},
         {"token_prefix", FIELD_BYTES, FIELD_AT(selection, token_prefix), CHANNEL_ID_MAX_BYTES},
         {"foreign_consumers", FIELD_BYTES, FIELD_AT(selection, foreign_consumers), FOREIGN_CONSUMERS_MAX_BYTES},
+        {"since", FIELD_NUMBER, FIELD_AT(selection, since_ms), UINT64_MAX},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)selection};
+}
+
+/* Returns whether the selection leaves out messages because of their time. It then never covers a whole user. */
+static inline bool selection_has_times(const struct selection *selection)
+{
+    return selection->since_ms != 0 || selection->before_ms != 0;
 }
 
 /* Checks the limits, the form of from_uid and token_prefix, and that nothing is withheld.

@@ -27,7 +27,7 @@ static const char edit_claim[] =
     "An edit has replaced the text of the message. " RECORDED "the versions up to 'replaced_version'" NOR_REQUESTS;
 
 static const char job_claim[] =
-    "The job deleted the messages that were stored before it began, and that met its conditions: 'before', "
+    "The job deleted the messages that were stored before it began, and that met its conditions: 'since', 'before', "
     "'channel_type' and 'channel_prefix' if they are set, and those that are true in 'withheld'. These are names of "
     "users or channels, which the certificate does not have. " RECORDED "these messages" NOR_REQUESTS;
 
@@ -141,6 +141,7 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_string(out, "job_id", job->id);
     jwrite_texts(out, delete_origin_given(&job->origin)); /* "operator" and "reason" */
 
+    put_time_or_null(out, "since", job->selection.since_ms);
     put_time_or_null(out, "before", job->selection.before_ms);
     if (!type_filter_is_set(job->selection.channel_type))
         jwrite_member_null(out, "channel_type");

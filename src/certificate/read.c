@@ -156,6 +156,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     job->id = get_text(object, "job_id");
     read_texts_into(object, delete_origin_given(&job->origin)); /* "operator" and "reason" */
 
+    job->selection.since_ms = get_time(object, "since");
     job->selection.before_ms = get_time(object, "before");
     uint64_t type;
     bool has_type = canonical_get_number(find_field(object, "channel_type"), &type);

@@ -7,7 +7,7 @@
 #include "ctl/common/jobs.h"
 
 /* clang-format off */
-#define SELECTOR " from-uid from-uids channel-type channel-id channel-prefix before all "
+#define SELECTOR " from-uid from-uids channel-type channel-id channel-prefix since before all "
 
 const struct ctl_command ctl_commands[] = {
     {"send", "TYPE/ID TEXT|-", 2, 2, " from-uid client-msg-no expected-last-seq encoding ttl ",
@@ -23,13 +23,13 @@ const struct ctl_command ctl_commands[] = {
     {"changes", "", 0, 0, " channel-type channel-prefix slots cursor from-start follow wide ",
      "show the messages, edits and deletes of all channels; at the end, print the cursor from which to continue",
      ctl_run_changes, false},
-    {"import", "[FILE]", 0, 1, " channel connections batch dry-run yes ",
+    {"import", "[FILE]", 0, 1, " channel connections batch adjust-times dry-run yes ",
      "import messages from a file or standard input, one JSON object per line; skip those imported before", ctl_run_import, false},
     {"export", "[TYPE/ID]", 0, 1, " all file channel-type channel-prefix start-seq end-seq consistency ",
      "write messages, deleted seqs and settings as lines of JSON, which import reads", ctl_run_export, false},
     {"delete", "TYPE/ID [SEQ|START-END ...]", 1, CTL_WORDS_MAX,
-     " keep before all clamp erase reason operator dry-run yes ",
-     "delete messages permanently, after a confirmation; choose them by their seqs, or with --keep, --before or --all", ctl_run_delete, false},
+     " keep since before all clamp erase reason operator dry-run yes ",
+     "delete messages permanently, after a confirmation; choose them by their seqs, or with --keep, --since, --before or --all", ctl_run_delete, false},
     {"delete-log list", "[TYPE/ID]", 0, 1, " slot channel-type channel-prefix since until limit operator reason include-automatic ",
      "list the deletes that clients have requested", ctl_run_delete_log_list, true},
     {"delete-log show", "DELETE_ID", 1, 1, " purged confirmed wait ", "show the progress of a delete on each node",
@@ -51,8 +51,11 @@ const struct ctl_command ctl_commands[] = {
     {"retention list", "", 0, 0, " ", "list the retention rules", ctl_run_retention_list, false},
     {"retention set", "NAME", 1, 1, " channel-type channel-prefix all max-age max-messages max-size max-idle dry-run yes ",
      "set a retention rule for present and future channels; asks for confirmation if this deletes messages now", ctl_run_retention_set, false},
-    {"retention limit", "TYPE/ID", 1, 1, " max-age max-messages max-size dry-run yes ",
+    {"retention show", "TYPE/ID", 1, 1, " ", "show the limits in force for one channel, and where each comes from", ctl_run_retention_show, false},
+    {"retention limit", "TYPE/ID", 1, 1, " max-age max-messages max-size override-rules dry-run yes ",
      "set retention limits for one channel, in place of its earlier ones. Asks for confirmation if this deletes messages now", ctl_run_retention_limit, false},
+    {"retention reset", "TYPE/ID", 1, 1, " dry-run yes ",
+     "remove the limits of one channel, so that only the rules apply. Asks for confirmation if this deletes messages now", ctl_run_retention_reset, false},
     {"retention remove", "NAME", 1, 1, " yes ", "remove a retention rule", ctl_run_retention_remove, false},
     {"hold list", "", 0, 0, " ", "list the legal holds", ctl_run_hold_list, false},
     {"hold set", "NAME --reason TEXT", 1, 1, " channel-type channel-id channel-prefix all reason dry-run ",
@@ -70,7 +73,7 @@ const struct ctl_command ctl_commands[] = {
     {"certificate get", "DELETE_ID|JOB_ID", 1, 1, " ",
      "write the certificate of a delete or a job; all nodes must have purged its messages",
      ctl_run_certificate_get, false},
-    {"certificate verify", "FILE", 1, 1, " keys salt from-uid from-uids channel-type channel-id channel-prefix before verbose ",
+    {"certificate verify", "FILE", 1, 1, " keys salt from-uid from-uids channel-type channel-id channel-prefix since before verbose ",
      "check a certificate of erasure without a server, and say what it means", ctl_run_certificate_verify, false},
     {"key list", "", 0, 0, " ",
      "list the public keys with which the nodes sign certificates of erasure; append them to your file of keys whenever the nodes change",

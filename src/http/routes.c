@@ -19,8 +19,8 @@
     "until consistency max_staleness min_index"
 #define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl"
 #define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq import_position version edited_at expires_at " \
-                      "deleted_range skipped_range"
-#define SELECTOR "from_uid from_uids channel_type channel_id channel_prefix before all"
+                      "adjust_timestamp deleted_range skipped_range"
+#define SELECTOR "from_uid from_uids channel_type channel_id channel_prefix since before all"
 /* Media types of replies, and a body that is JSON or empty. */
 #define LISTED {MEDIA_JSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
@@ -83,15 +83,16 @@ const struct route routes[] = {
      .parameters = DELETE_OPTIONS},
     {"POST", CHANNEL "/deletes", "delete", delete_run, ROLE_DELETE, .offers = JSON, DELETES,
      .takes = TAKES_JSON,
-     .members = "start_seq end_seq ranges seqs keep before clamp " DELETE_OPTIONS, .takes_if_match = true},
+     .members = "start_seq end_seq ranges seqs keep since before clamp " DELETE_OPTIONS, .takes_if_match = true},
     {"GET", CHANNEL "/deletes", "channel_deletes", channel_deletes_run, ROLE_READ | ROLE_DELETE,
      .offers = LISTED,
      .parameters = "since_index since until operator reason include_automatic limit cursor consistency"},
     {"PUT", CHANNEL "/retention", "set_retention", retention_put_run, ROLE_DELETE, .offers = JSON,
-     .takes = TAKES_JSON, .members = "max_age max_messages max_bytes dry_run", .takes_null = true},
+     .takes = TAKES_JSON, .members = "max_age max_messages max_bytes override_rules dry_run", .takes_null = true},
     {"GET", CHANNEL "/retention", "retention", retention_get_run, ROLE_READ | ROLE_DELETE,
      .offers = JSON, .parameters = "consistency max_staleness min_index"},
-    {"DELETE", CHANNEL "/retention", "end_retention", retention_delete_run, ROLE_DELETE, .offers = JSON},
+    {"DELETE", CHANNEL "/retention", "end_retention", retention_delete_run, ROLE_DELETE, .offers = JSON,
+     .parameters = "dry_run"},
     {"GET", CHANNEL, "channel", channel_run, ROLE_READ, .offers = JSON, READS,
      .parameters = "consistency max_staleness min_index"},
     {"GET", "/v1/channels", "channels", channels_run, ROLE_READ | ACCESS_IN_BODY,
@@ -197,7 +198,7 @@ const struct route routes[] = {
     {"POST", "/channel/messagesync", "wukong_sync", wukong_sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON, READS,
      .takes = TAKES_JSON, .takes_null = true, WUKONG,
      .members = "login_uid channel_id channel_type start_message_seq end_message_seq limit pull_mode "
-                WUKONG_UNSUPPORTED_IN_SYNC},
+                WUKONG_STREAMS_IN_SYNC},
     {"GET", "/channel/max_message_seq", "wukong_max_seq", wukong_max_seq_run, ROLE_READ | ACCESS_IN_BODY, READS,
      .offers = JSON, .parameters = "channel_id channel_type login_uid", WUKONG},
     {"GET", "/health", "wukong_health", wukong_health_run, PUBLIC, .offers = JSON, .is_always_served = true, WUKONG},

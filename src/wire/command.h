@@ -89,6 +89,7 @@ struct command_original {
     /* The import position of the message. If seq is 0, it serves to detect a repeated import. Must be zero with
      * COMMAND_ATOMIC. */
     struct import_position import_position;
+    bool may_be_raised; /* a timestamp before that of the channel's last message is raised to it, and not refused */
 };
 
 /* Whether a message has an original seq or an import position. A timestamp alone does not count. */
@@ -148,7 +149,7 @@ struct command_check {
 
 struct command_set_retention {
     struct channel channel;
-    uint64_t max_age_ms, max_messages, max_bytes; /* 0: no limit */
+    struct channel_limits limits;
 };
 
 /* Takes effect only if the current table has the expected revision. */

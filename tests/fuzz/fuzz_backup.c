@@ -46,7 +46,7 @@ static bool play(struct store *store, struct msg *msg, uint8_t round)
         {COMMAND_EDIT, .edit = {room, round + 3u, 1, .payload = job}},
         {COMMAND_DELETE, COMMAND_CLAMP, .delete_ = {gone, &(struct range){1, INT64_MAX}, 1}},
         {COMMAND_FORGET, .forget = {gone, UINT32_MAX, &ann, 1}},
-        {COMMAND_SET_RETENTION, .set_retention = {room, .max_bytes = 1000}},
+        {COMMAND_SET_RETENTION, .set_retention = {room, .limits.own.max_bytes = 1000}},
         {COMMAND_DELETE_JOB, .delete_job = {DELETE_JOB_BEGIN, job, .selection.from_uid = ann}},
         {COMMAND_RULES, .rules = {{round, .items = &rule, .count = 1}, .is_copy = true}},
         {COMMAND_DEDUP_GENERATION, .dedup_generation.window_ms = 1000},

@@ -199,8 +199,8 @@ static bool form_takes(const struct msg_delete_request *request, const struct mo
     switch (request->form) {
     case MSG_DELETE_KEEP:
         return newer >= request->keep;
-    case MSG_DELETE_BEFORE:
-        return message->timestamp_ms < request->before_ms;
+    case MSG_DELETE_BY_TIME:
+        return message->timestamp_ms >= request->since_ms && message->timestamp_ms < request->before_ms;
     case MSG_DELETE_RANGES:
     default:
         return false;
@@ -226,10 +226,10 @@ static void judge_preview(const struct model_channel *channel, const struct msg_
     ck_assert_uint_eq(got->deleted_count, expected);
 }
 
-/* Deletes that the leader resolves into ranges: keep, before, all. */
+/* Deletes that the leader resolves into ranges: keep, times, all. */
 static void do_delete_form(struct run *run)
 {
-    static const enum msg_delete_form forms[] = {MSG_DELETE_KEEP, MSG_DELETE_BEFORE};
+    static const enum msg_delete_form forms[] = {MSG_DELETE_KEEP, MSG_DELETE_BY_TIME};
     const struct model_channel *channel = any_channel(run);
     uint8_t head = reader_u8(&run->in);
     uint64_t number = reader_u8(&run->in);
@@ -239,6 +239,8 @@ static void do_delete_form(struct run *run)
                                          .clamp = head >= 128,
                                          .keep = number};
     request.before_ms = last == 0 ? number : channel->messages[number % last].timestamp_ms + head / 4 % 2;
+    if (last != 0 && head / 8 % 2 != 0)
+        request.since_ms = channel->messages[number / 2 % last].timestamp_ms + head / 16 % 2;
     struct rig *leader = &run->pair.leader;
     struct msg_delete_result got;
     rig_flush(leader);
@@ -266,10 +268,9 @@ static void do_small(struct run *run)
             slot->records_count == 0 ? slot->floor + number % 3 : slot->records[number % slot->records_count].log_index;
     } else if (what == 2) {
         command.kind = COMMAND_SET_RETENTION;
-        command.set_retention = (struct command_set_retention){.channel = channel_of(channel->name),
-                                                               .max_age_ms = number % 2 * 1000,
-                                                               .max_messages = number / 2 % 2 * 7,
-                                                               .max_bytes = number / 4 % 2 * 999};
+        command.set_retention = (struct command_set_retention){
+            .channel = channel_of(channel->name),
+            .limits = {{number % 2 * 1000, number / 2 % 2 * 7, number / 4 % 2 * 999}, number / 8 % 2 * REACH_ALL}};
     } else {
         command.check.id = number;
     }

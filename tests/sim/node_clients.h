@@ -22,6 +22,7 @@ struct op {
     uint64_t seq, version;   /* of an edit; version: the expected one */
     uint64_t time_ms, holes; /* of an import, with seq; holes: a bit for each message that is one */
     uint64_t import_count;   /* of an import without seq: the count in the import position of its first message */
+    bool adjusts_times;
     bool is_open, is_done;
     bool finalizes; /* finalizes an upgrade */
     enum err err;

@@ -21,6 +21,7 @@ void op_plan_import(struct op *op, const struct words *words)
     op->seq = has_word(words, "seq", "next") ? channel->last_seq + 1 : words_number(words, "seq", 0);
     op->holes = op->seq == 0 ? 0 : words_number(words, "holes", 0);
     op->import_count = op->seq != 0 ? 0 : words_number(words, "mark", 0);
+    op->adjusts_times = words_number(words, "adjust", 0) != 0;
     if (has_word(words, "age", "last"))
         op->time_ms = channel->last_timestamp_ms != 0 ? channel->last_timestamp_ms : world_true_ms(world) - 1000000;
     else if (words_option(words, "age") != NULL || words_option(words, "ahead") != NULL)
@@ -36,6 +37,7 @@ const struct command_original *op_originals(const struct op *op, struct message_
         space[i] = (struct command_original){.timestamp_ms = op->time_ms == 0 ? 0 : op->time_ms + i / 3, .seq = seq};
         if (op->import_count != 0)
             space[i].import_position = (struct import_position){space[i].timestamp_ms, op->import_count + i};
+        space[i].may_be_raised = op->import_count != 0 && op->adjusts_times;
         if (i < 64 && (op->holes >> i & 1) != 0) {
             space[i].end_seq = seq += HOLE_SEQS - 1;
             messages[i].payload = messages[i].from_uid = messages[i].client_msg_no = BYTES_NONE;
@@ -127,7 +129,7 @@ bool witness_refuses_original(const struct witness_channel *channel, const struc
         ret->err = ERR_SEQ_MISMATCH;
     else if (original->timestamp_ms > time_ms)
         ret->err = ERR_TIMESTAMP_IN_FUTURE;
-    else if (original->import_position.count == 0 && original->timestamp_ms != 0 &&
+    else if (!original->may_be_raised && original->timestamp_ms != 0 &&
              original->timestamp_ms < channel->last_timestamp_ms)
         ret->err = ERR_TIMESTAMP_TOO_EARLY;
     return ret->err != OK;

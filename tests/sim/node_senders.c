@@ -35,7 +35,7 @@ static bool is_erased(const struct witness_slot *slot, struct channel channel, c
 {
     for (size_t i = 0; i < slot->jobs_count; i++) {
         const struct witness_job *job = &slot->jobs[i];
-        bool removes_rows = job->is_done && job->selection.from_uid.len > 0 && job->selection.before_ms == 0;
+        bool removes_rows = job->is_done && job->selection.from_uid.len > 0 && !selection_has_times(&job->selection);
         if (removes_rows && witness_job_covers(job, channel, message))
             return true;
     }

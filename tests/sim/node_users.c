@@ -3,6 +3,7 @@
  *
  *   erase-user N ann [block=1] [erase=1]   begins a job in every slot, through node N. Users: ann, ann+bob or all.
  *       [type=T] [id=a | prefix=a] [age=MS]   Further conditions; age: only messages that much older than the newest
+ *       [since=MS]                         only messages that are at most that much older than the newest
  *       [forget=1]                         forget_channels
  *   unblock N ann                          the user may send again
  */
@@ -54,6 +55,13 @@ static uint64_t newest_ms(const struct world *world)
     return ret;
 }
 
+/* Returns the time that an option puts before the newest message, or 0 if it is not given. */
+static uint64_t time_of_age(const struct world *world, const struct words *words, const char *key)
+{
+    uint64_t age_ms = words_number(words, key, 0);
+    return words_option(words, key) == NULL ? 0 : MAX(newest_ms(world), age_ms + 1) - age_ms;
+}
+
 static enum step begin_job(struct world *world, const struct words *words)
 {
     char id[32];
@@ -73,9 +81,8 @@ static enum step begin_job(struct world *world, const struct words *words)
         .forget_channels = words_number(words, "forget", 0) != 0,
         .channel_id = option_bytes(words, "id"),
         .channel_prefix = option_bytes(words, "prefix"),
-        .before_ms = words_option(words, "age") == NULL
-                         ? 0
-                         : MAX(newest_ms(world), words_number(words, "age", 0) + 1) - words_number(words, "age", 0)};
+        .since_ms = time_of_age(world, words, "since"),
+        .before_ms = time_of_age(world, words, "age")};
     return command_check(&command, NULL) == OK ? in_all_slots(world, words, &command.delete_job) : STEP_UNKNOWN;
 }
 
@@ -143,7 +150,7 @@ bool witness_job_covers(const struct witness_job *job, struct channel channel, c
             start = end + 1;
         }
     }
-    return has_user && message->append_index < job->fence &&
+    return has_user && message->append_index < job->fence && message->timestamp_ms >= is->since_ms &&
            (is->before_ms == 0 || message->timestamp_ms < is->before_ms) &&
            type_filter_matches(is->channel_type, channel.type) &&
            (is->channel_id.len == 0 || bytes_is_equal(channel.id, is->channel_id)) &&

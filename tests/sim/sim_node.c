@@ -242,6 +242,8 @@ static void draw_user(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, " type=%u", (unsigned)rng_between(rng, 1, 2));
     if (one_in(rng, 5))
         buf_printf(line, " age=%u", (unsigned)rng_below(rng, 500));
+    if (one_in(rng, 5))
+        buf_printf(line, " since=%u", (unsigned)rng_below(rng, 3000));
     if (one_in(rng, 2))
         buf_append_string(line, " forget=1");
     if (one_in(rng, 5))
@@ -330,7 +332,7 @@ static void draw_import(struct rng *rng, struct buf *line, void *state)
     else if (!one_in(rng, 5) && count % 3 != 0)
         buf_append_string(line, " seq=next");
     else if (count < 8)
-        buf_printf(line, " mark=%u", count);
+        buf_printf(line, " mark=%u adjust=%u", count, (unsigned)rng_below(rng, 2));
     if (one_in(rng, 2))
         buf_printf(line, " holes=%u", (unsigned)rng_below(rng, 1u << count));
     if (one_in(rng, 2))
@@ -794,6 +796,8 @@ static void draw_retain(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, " age=%u", (unsigned)rng_between(rng, 1, 60) * 1000);
     if (one_in(rng, 2))
         buf_printf(line, " messages=%u", (unsigned)rng_between(rng, 1, 20));
+    if (one_in(rng, 3))
+        buf_printf(line, " reach=%u", (unsigned)rng_between(rng, REACH_ALL, REACH_LIMITED + 1));
     buf_put_u8(line, '\n');
 }
 
@@ -812,6 +816,8 @@ static void draw_rule(struct rng *rng, struct buf *line, void *state)
             buf_printf(line, " %s=%u", limits[i], one_in(rng, 4) ? 86400000 : (unsigned)rng_between(rng, 1, 60) * 1000);
     if (one_in(rng, 3))
         buf_printf(line, " messages=%u", (unsigned)rng_between(rng, 1, 20));
+    if (one_in(rng, 2))
+        buf_append_string(line, " tenant=1");
     buf_put_u8(line, '\n');
 }
 

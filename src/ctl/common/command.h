@@ -25,6 +25,7 @@ struct ctl_flags {
     uint64_t timeout_ms;
     bool is_help, is_insecure, is_quiet, is_yes, is_dry_run, is_all, is_raw, is_wide, is_clamped, is_ready;
     bool is_lagging, is_erasing, is_purged, is_no_wait, forces_floor, is_blocking, is_forgetting;
+    bool overrides_rules, adjusts_times;
     uint64_t limit, from_seq, to_seq, after_seq, keep, slot;
     uint64_t expected_last_seq, connections, batch, through_index;
     uint64_t min_lag, wait_ms, watch_ms, count, channel_type;
@@ -93,7 +94,9 @@ int ctl_run_consumer_set(struct ctl *ctl);
 int ctl_run_consumer_remove(struct ctl *ctl);
 int ctl_run_retention_list(struct ctl *ctl);
 int ctl_run_retention_set(struct ctl *ctl);
+int ctl_run_retention_show(struct ctl *ctl);
 int ctl_run_retention_limit(struct ctl *ctl);
+int ctl_run_retention_reset(struct ctl *ctl);
 int ctl_run_retention_remove(struct ctl *ctl);
 int ctl_run_hold_list(struct ctl *ctl);
 int ctl_run_hold_set(struct ctl *ctl);

@@ -195,18 +195,25 @@ static int read_given_names(struct ctl *ctl, struct arena *arena, struct selecti
     return CTL_OK;
 }
 
+/* Reads the value of the flag `name`, if it was given. */
+static int read_given_time(const char *text, const char *name, uint64_t *ret_ms)
+{
+    if (text == NULL)
+        return CTL_OK;
+
+    if (text[0] == '-' || !times_parse(bytes_of_string(text), /* now_ms */ 0, ret_ms))
+        return ctl_fail(CTL_USAGE, "--%s must be a fixed time: RFC 3339, or milliseconds since 1970", name);
+    *ret_ms = MAX(*ret_ms, 1); /* as a job records it, because 0 means no condition */
+    return CTL_OK;
+}
+
 /* Sets the conditions of the command line that are not hashed. */
 static int read_given_limits(const struct ctl_flags *flags, struct selection *ret)
 {
     if (flags->has_channel_type)
         ret->channel_type = type_filter_of((int)flags->channel_type);
-    if (flags->before == NULL)
-        return CTL_OK;
-
-    if (flags->before[0] == '-' || !times_parse(bytes_of_string(flags->before), /* now_ms */ 0, &ret->before_ms))
-        return ctl_fail(CTL_USAGE, "--before must be a fixed time: RFC 3339, or milliseconds since 1970");
-    ret->before_ms = MAX(ret->before_ms, 1); /* as a job records it, because 0 means no condition */
-    return CTL_OK;
+    int code = read_given_time(flags->since, "since", &ret->since_ms);
+    return code == CTL_OK ? read_given_time(flags->before, "before", &ret->before_ms) : code;
 }
 
 /* Returns why a job was not for exactly the given conditions, or NULL if it was. */
@@ -215,6 +222,8 @@ static const char *find_difference(const struct selection *job, const struct sel
 {
     if (type_filter_get(job->channel_type) != type_filter_get(given->channel_type))
         return "--channel-type must be given as the certificate has it in job.channel_type";
+    if (job->since_ms != given->since_ms)
+        return "--since must be given as the certificate has it in job.since";
     if (job->before_ms != given->before_ms)
         return "--before must be given as the certificate has it in job.before";
     if (job->channel_prefix.len > 0 && !bytes_is_equal(job->channel_prefix, given->channel_prefix))
@@ -297,7 +306,7 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
     bool has_users = flags->from_uid != NULL || flags->users_file != NULL;
     bool has_channels = flags->channel_id != NULL || flags->channel_prefix != NULL || flags->has_channel_type;
     /* The check is optional. The user asks for it by giving a salt or a condition. */
-    if (flags->salt == NULL && !has_users && !has_channels && flags->before == NULL)
+    if (flags->salt == NULL && !has_users && !has_channels && flags->since == NULL && flags->before == NULL)
         return CTL_OK;
 
     const struct certificate_job *job = finding->certificate.parts[0].statement.job;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `retention list`, `set`, `limit` and `remove`. */
+/* The commands `retention list`, `set` and `remove` for rules, and `show`, `limit` and `reset` for one channel. */
 #include "client/url.h"
 #include "ctl/deletes/named.h"
 
@@ -90,47 +90,110 @@ int ctl_run_retention_set(struct ctl *ctl)
     return ctl_named_call_and_show(ctl, &rules, CLIENT_PUT, rule_body(&ctl->flags, /* is_dry_run */ false));
 }
 
-/* Sends the request that replaces the limits of the channel with those of the flags. A limit whose flag is not given is
- * left out of the body. The caller frees *ret_reply. */
-static int put_limits(struct ctl *ctl, const struct ctl_channel *channel, bool is_dry_run, json_t **ret_reply)
+/* ---- one channel ------------------------------------------------------------------------------- */
+
+/* Sends a request for the limits of the channel on the command line. The caller frees *ret_reply. */
+static int send_for_channel(struct ctl *ctl, enum client_method method, bool is_dry_run, json_t **ret_reply)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    struct buf path = BUF_INIT;
-    json_t *body = JTREE_OBJECT({"max_age", text_if_given(flags->max_age)},
-                                {"max_messages", flags->max_messages != 0 ? jtree_u64(flags->max_messages) : NULL},
-                                {"max_bytes", flags->max_bytes != 0 ? jtree_u64(flags->max_bytes) : NULL},
-                                {"dry_run", is_dry_run ? json_true() : NULL});
+    struct ctl_channel channel;
+    struct why why = {0};
+    if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
 
-    ctl_channel_path(channel, "/retention", &path);
-    int code = ctl_send(ctl, CLIENT_PUT, buf_string(&path), body, /* ret_location */ NULL, ret_reply);
+    struct buf path = BUF_INIT;
+    json_t *body = NULL;
+    ctl_channel_path(&channel, "/retention", &path);
+    if (method == CLIENT_PUT)
+        body = JTREE_OBJECT({"max_age", text_if_given(flags->max_age)},
+                            {"max_messages", flags->max_messages != 0 ? jtree_u64(flags->max_messages) : NULL},
+                            {"max_bytes", flags->max_bytes != 0 ? jtree_u64(flags->max_bytes) : NULL},
+                            {"override_rules", flags->overrides_rules ? json_true() : NULL},
+                            {"dry_run", is_dry_run ? json_true() : NULL});
+    else if (is_dry_run)
+        client_url_append_query(&path, "dry_run", "true");
+
+    int code = ctl_send(ctl, method, buf_string(&path), body, /* ret_location */ NULL, ret_reply);
     buf_done(&path);
     return code;
 }
 
-/* Begins with a dry run, as ctl_run_retention_set does. */
-int ctl_run_retention_limit(struct ctl *ctl)
+/* Adds the row of one limit in force. `own` is the channel's value of that limit. */
+static void add_limit_row(struct client_table *table, const char *name, const json_t *in_force, const json_t *own)
 {
-    struct ctl_channel channel;
-    struct why why = {0};
-    json_t *counts = NULL, *limits = NULL;
-    int code = CTL_OK;
-    if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
-        return ctl_fail(CTL_USAGE, "%s", why.text);
+    client_table_addf(table, "%s", name);
+    ctl_add_value(table, json_object_get(in_force, "value"));
+    if (json_object_get(in_force, "rule") != NULL)
+        client_table_addf(table, "rule %s", jtree_get_text(in_force, "rule", "?"));
+    else
+        ctl_add_value(table, json_object_get(in_force, "source"));
+    ctl_add_value(table, own);
+}
 
+/* Prints the limits in force, from the reply of any route for the limits of a channel. */
+static int show_limits(struct ctl *ctl, const json_t *reply)
+{
+    static const char *const columns[] = {"LIMIT", ">IN FORCE", "SOURCE", ">CHANNEL'S OWN"};
+    if (ctl->is_json)
+        return ctl_write_tree(ctl, reply, /* list */ NULL);
+
+    struct buf out = BUF_INIT;
+    struct client_table *table = client_table_new(columns, ARRAY_LEN(columns));
+    const char *name;
+    json_t *in_force;
+    json_object_foreach(json_object_get(reply, "in_force"), name, in_force)
+    {
+        add_limit_row(table, name, in_force, json_object_get(reply, name));
+    }
+    client_table_print(table, &out);
+    client_table_free(table);
+
+    if (jtree_get_bool(reply, "override_rules", false))
+        buf_append_string(&out, "The channel overrides rules.\n");
+    if (jtree_get_bool(reply, "held", false))
+        buf_append_string(&out, "A legal hold keeps all its messages.\n");
+    int code = ctl_write(buf_bytes(&out));
+    buf_done(&out);
+    return code;
+}
+
+static int send_and_show(struct ctl *ctl, enum client_method method)
+{
+    json_t *reply = NULL;
+    int code = send_for_channel(ctl, method, /* is_dry_run */ false, &reply);
+    if (code == CTL_OK)
+        code = show_limits(ctl, reply);
+    json_decref(reply);
+    return code;
+}
+
+/* Begins with a dry run, as ctl_run_retention_set does. */
+static int change_limits(struct ctl *ctl, enum client_method method, const char *question)
+{
+    int code = CTL_OK;
     if (ctl->flags.is_dry_run || !ctl->flags.is_yes) {
-        code = put_limits(ctl, &channel, /* is_dry_run */ true, &counts);
+        json_t *counts = NULL;
+        code = send_for_channel(ctl, method, /* is_dry_run */ true, &counts);
         if (code == CTL_OK)
-            code = show_or_confirm(ctl, counts, "Set the limits, and delete them permanently?");
+            code = show_or_confirm(ctl, counts, question);
         json_decref(counts);
     }
-    if (code != CTL_OK || ctl->flags.is_dry_run)
-        return code;
+    return code != CTL_OK || ctl->flags.is_dry_run ? code : send_and_show(ctl, method);
+}
 
-    code = put_limits(ctl, &channel, /* is_dry_run */ false, &limits);
-    if (code == CTL_OK)
-        code = ctl->is_json ? ctl_write_tree(ctl, limits, /* list */ NULL) : ctl_write(bytes_of_string("limits set\n"));
-    json_decref(limits);
-    return code;
+int ctl_run_retention_show(struct ctl *ctl)
+{
+    return send_and_show(ctl, CLIENT_GET);
+}
+
+int ctl_run_retention_limit(struct ctl *ctl)
+{
+    return change_limits(ctl, CLIENT_PUT, "Set the limits, and delete them permanently?");
+}
+
+int ctl_run_retention_reset(struct ctl *ctl)
+{
+    return change_limits(ctl, CLIENT_DELETE, "Remove the limits, and let the rules delete them permanently?");
 }
 
 int ctl_run_retention_remove(struct ctl *ctl)

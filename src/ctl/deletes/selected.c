@@ -29,6 +29,15 @@ static void append_sender(const struct ctl *ctl, struct buf *out)
     }
 }
 
+/* Appends the times of the command line, as in " since -1h". Without them, a result would seem to cover a whole user. */
+static void append_times(const struct ctl_flags *flags, struct buf *out)
+{
+    if (flags->since != NULL)
+        buf_printf(out, " since %s", flags->since);
+    if (flags->before != NULL)
+        buf_printf(out, "%s before %s", flags->since != NULL ? " and" : "", flags->before);
+}
+
 /* Appends ": 2/room-1, 2/room-2, ..." if the reply has examples of channels. */
 static void append_examples(const json_t *counts, struct buf *out)
 {
@@ -48,6 +57,7 @@ static void append_counts(const struct ctl *ctl, const json_t *counts, struct bu
     char size[CLIENT_COUNT_SIZE];
     buf_append_string(out, client_plural(jtree_get_u64(counts, "message_count", 0), "message").text);
     append_sender(ctl, out);
+    append_times(&ctl->flags, out);
     buf_printf(out, " in %s, %s", client_plural(jtree_get_u64(counts, "channel_count", 0), "channel").text,
                client_size_text(jtree_get_u64(counts, "bytes", 0), size));
     append_examples(counts, out);
@@ -151,6 +161,7 @@ static int show_deleted(struct ctl *ctl, const json_t *job)
 
     buf_printf(&out, "deleted %s", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
     append_sender(ctl, &out);
+    append_times(&ctl->flags, &out);
     buf_printf(&out,
                " on all nodes\nfor a certificate, when they are also removed from all files: "
                "lethectl certificate get %s\n",
@@ -417,8 +428,9 @@ static int check_erase_flags(const struct ctl *ctl)
 
     /* The user resumes an interrupted erasure by repeating the command. A relative time, such as -1h, would then select
      * other messages. */
-    if (flags->before != NULL && flags->before[0] == '-')
-        return ctl_fail(CTL_USAGE, "--before must be a fixed time here, so that the command can be repeated");
+    if ((flags->since != NULL && flags->since[0] == '-') || (flags->before != NULL && flags->before[0] == '-'))
+        return ctl_fail(CTL_USAGE,
+                        "--since and --before must be fixed times here, so that the command can be repeated");
     if (file_is_there(flags->file))
         return ctl_fail(CTL_LOCAL_ERROR,
                         "%s exists: check it with 'certificate verify', or give another --file for a new erasure",

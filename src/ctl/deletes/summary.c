@@ -45,6 +45,10 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
     else
         buf_printf(out, "%s %s", client_plural(count, "message").text, count == 1 ? "was" : "were");
     buf_append_string(out, " erased from all nodes");
+
+    /* A reader who sees only this line must not take the job for the erasure of a person. */
+    if (record == NULL && selection_has_times(&certificate->parts[0].statement.job->selection))
+        buf_append_string(out, ", but only those of a limited time");
 }
 
 /* Appends the lines that describe a single delete or edit. */
@@ -126,15 +130,19 @@ static void append_job(const struct certificate *certificate, const struct selec
 {
     const struct certificate_job *job = certificate->parts[0].statement.job;
     struct certificate_total total = certificate_sum(certificate);
-    uint64_t before_ms = job->selection.before_ms;
+    uint64_t since_ms = job->selection.since_ms, before_ms = job->selection.before_ms;
     append_users(job, verified_names, out);
 
     begin_line("What:", out);
     buf_append_string(out, client_plural(total.messages, "message").text);
     buf_append_string(out, ": all that were stored before the job began at ");
     append_utc_time(total.began_ms, out);
+    if (since_ms != 0) {
+        buf_append_string(out, ", and that have a timestamp from ");
+        append_utc_time(since_ms, out);
+    }
     if (before_ms != 0) {
-        buf_append_string(out, ", and that have a timestamp before ");
+        buf_append_string(out, since_ms != 0 ? " and before " : ", and that have a timestamp before ");
         append_utc_time(before_ms, out);
     }
 

@@ -169,13 +169,19 @@ static void make_page_path(struct export *export, const struct ctl_channel *chan
         client_url_append_query(&export->path, "consistency", flags->consistency);
 }
 
-/* Writes the messages and gaps of a channel, page by page, and then its limits. */
+/* Writes the limits of a channel, and then its messages and gaps, page by page. */
 static int export_channel(struct export *export, const struct ctl_channel *channel)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     uint64_t from_seq = flags->has_from_seq ? flags->from_seq : 1;
     export->channel = channel;
     export->to_seq = flags->has_to_seq ? flags->to_seq : 0;
+
+    /* The limits come first, because an import must let the channel override the rules before they delete a message. */
+    buf_clear(&export->line);
+    export->code = ctl_export_limits(export->ctl, channel, export->listed_description, &export->line);
+    if (export->code == CTL_OK)
+        export->code = output_lines(export);
 
     for (bool has_next_page = true; export->code == CTL_OK && has_next_page;) {
         /* If the request fails, `page` stays NULL, which reads as an empty last page. */
@@ -207,12 +213,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         client_json_free(page);
         client_progress_set(&export->progress, export->message_count);
     }
-
-    buf_clear(&export->line);
-    if (export->code != CTL_OK)
-        return export->code;
-    int code = ctl_export_limits(export->ctl, channel, export->listed_description, &export->line);
-    return code == CTL_OK ? output_lines(export) : code;
+    return export->code;
 }
 
 /* The callback for each item of the reply to /v1/channels: exports that channel. */

@@ -13,6 +13,8 @@
 
 #include <stdio.h>
 
+#define IMPORT_ADJUST_HINT "; --adjust-times would give it that time"
+
 enum {
     BATCH_MAX_BYTES = 4 * 1024 * 1024,
     BATCH_MAX_MESSAGES = 1024,
@@ -39,10 +41,11 @@ struct import_item {
     struct range seqs; /* inclusive; both are 0 if the line has no seq */
     struct import_position import_position;
     struct fingerprint fingerprint;
-    uint64_t time_ms;         /* 0: none */
-    bool is_hole, is_retimed; /* is_retimed: the import has given the line another time than its own */
-    bool is_sender_blocked;   /* set only in a dry run */
-    bool is_settled;          /* the line's outcome has been counted */
+    uint64_t time_ms; /* 0: none */
+    bool is_hole;
+    bool may_be_retimed, is_retimed; /* whether the line may get another time than its own, and has got one here */
+    bool is_sender_blocked;          /* set only in a dry run */
+    bool is_settled;                 /* the line's outcome has been counted */
 };
 
 /* A line that is kept back until a line of its channel has a later timestamp: see must_wait in import_input.c. */

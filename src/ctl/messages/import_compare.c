@@ -247,10 +247,12 @@ static const char *predict_refusal(const struct import_item *item)
     if (item->time_ms > clock_wall_ms())
         return "'timestamp' is in the future";
 
-    /* If a line without a seq is too early, the server gives it a later time instead of refusing it. */
-    bool goes_back_in_time = item->time_ms != 0 && item->time_ms < target->server_end.last_ms;
-    if (goes_back_in_time && import_has_seq(item))
+    if (item->time_ms == 0 || item->time_ms >= target->server_end.last_ms)
+        return NULL;
+    if (import_has_seq(item))
         return "'timestamp' is before that of the last message of the channel";
+    if (!item->may_be_retimed)
+        return "'timestamp' is before that of the last message of the channel" IMPORT_ADJUST_HINT;
     return NULL;
 }
 
@@ -272,6 +274,7 @@ static void predict_new(struct import_worker *worker, struct import_item *item)
 
     /* The server gives no message a time before that of the channel's last one. */
     uint64_t stored_ms = MAX(item->time_ms, target->server_end.last_ms);
+    target->server_end.last_ms = stored_ms;
     import_settle_new(worker, item, item->is_sender_blocked, stored_ms);
 }
 

@@ -96,7 +96,7 @@ static struct import_target *find_or_add_target(struct import *import, const str
 static bool is_omitted_from_request(const struct import *import, const struct import_item *item,
                                     const struct jvalue *member)
 {
-    if (words_has("message_id", member->key))
+    if (words_has("message_id adjust_timestamp", member->key))
         return true;
     if (words_has("client_msg_no", member->key))
         return member->kind == JVALUE_STRING && member->string.len == 0;
@@ -134,9 +134,12 @@ static void write_request_object(struct import *import, const struct jvalue *lin
     }
 
     /* Only a message without a seq needs an import position. The server recognizes other lines by their seqs. */
-    if (!import_has_seq(item) && !item->is_hole)
-        buf_printf(out, "%s\"import_position\":{\"timestamp\":%" PRIu64 ",\"count\":%" PRIu64 "}",
-                   out->len > strlen("{") ? "," : "", item->import_position.time_ms, item->import_position.count);
+    if (import_has_seq(item) || item->is_hole)
+        return;
+    if (item->may_be_retimed)
+        jwrite_member_bool(out, "adjust_timestamp", true);
+    buf_printf(out, "%s\"import_position\":{\"timestamp\":%" PRIu64 ",\"count\":%" PRIu64 "}",
+               out->len > strlen("{") ? "," : "", item->import_position.time_ms, item->import_position.count);
 }
 
 /* Prints one error for import->unsent, a range of lines that were not sent because they follow a stray line, and
@@ -285,11 +288,12 @@ static void set_import_position(const struct import *import, const struct jvalue
     if (item->target->first_ms == 0)
         item->target->first_ms = channel_position->time_ms;
 
-    /* The timestamps of a channel must not decrease. So a line with an earlier time, or a message without one, gets
-     * the latest time so far. */
+    /* The timestamps of a channel must not decrease. So a message without one gets the latest time so far. With
+     * --adjust-times, so does a line with an earlier time; otherwise the server refuses it. */
     bool needs_time = !has_time && !item->is_hole;
     bool goes_back_in_time = item->time_ms != 0 && item->time_ms < channel_position->time_ms;
-    item->is_retimed = needs_time || goes_back_in_time;
+    item->may_be_retimed = needs_time || import->ctl->flags.adjusts_times;
+    item->is_retimed = needs_time || (goes_back_in_time && item->may_be_retimed);
     if (item->is_retimed)
         item->time_ms = channel_position->time_ms;
 }
@@ -344,8 +348,8 @@ static void track_stray_line(const struct import *import, const struct import_it
     if (import->fixed_channel != NULL)
         return;
 
-    /* A retimed item has only borrowed the time of an earlier line, which says nothing about the stray line's time. */
-    if (item->is_retimed)
+    /* An item that lacks a time or goes back in time says nothing about the stray line's time. */
+    if (item->is_retimed || item->time_ms < item->import_position.time_ms)
         return;
 
     /* The time of the stray line is unknown. In an input that is sorted by time, it is at most that of the channel's
@@ -448,18 +452,22 @@ static void defer_setting(struct import *import, struct bytes text, struct impor
     list->items[list->count++] = setting;
 }
 
-/* Sends a line that describes a legal hold to the server. Other settings are applied at the end of the import, but a
- * hold cannot wait: old messages further down in the input could expire as soon as they are stored. Returns false, and
- * stops the import, if the hold cannot be set. */
-static bool apply_hold(struct import *import, struct bytes text)
+/* Applies a setting that protects messages at once, so that they do not expire as they arrive: a legal hold, or the
+ * limits of a channel that overrides rules. target is that channel, or NULL. If it fails, stops the import and returns
+ * false. */
+static bool apply_protection(struct import *import, struct bytes text, const struct import_target *target)
 {
-    json_t *hold = NULL;
-    struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import_is_dry_run(import)};
+    json_t *json = NULL;
+    struct ctl_setting setting = {.client = import->ctl->client,
+                                  .channel = target == NULL ? NULL : &target->channel,
+                                  .last_seq = target == NULL ? 0 : target->last_seq,
+                                  .may_delete = import->ctl->flags.is_yes,
+                                  .is_dry_run = import_is_dry_run(import)};
     struct why why = {0};
     int code = CTL_LOCAL_ERROR; /* the exit code if the text cannot be parsed */
 
-    if (jtree_parse(text, &hold, &why) == OK) {
-        setting.line = hold;
+    if (jtree_parse(text, &json, &why) == OK) {
+        setting.line = json;
         code = ctl_import_setting(&setting);
     }
 
@@ -468,10 +476,10 @@ static bool apply_hold(struct import *import, struct bytes text)
     } else {
         import_fail_lines(import, /* first */ import->line, /* last */ import->line, code,
                           why.err != OK ? why.text : buf_string(&setting.problem));
-        import_stop(import, ctl_fail(code, "the import stops, because held messages could expire without their hold"));
+        import_stop(import, ctl_fail(code, "the import stops, because messages could expire without this setting"));
     }
 
-    json_decref(hold);
+    json_decref(json);
     buf_done(&setting.problem);
     return code == CTL_OK;
 }
@@ -504,6 +512,13 @@ static const struct jvalue *parse_line(struct import *import, struct bytes text,
     return line;
 }
 
+static bool overrides_rules(struct import *import, const struct jvalue *line)
+{
+    const struct jvalue *limits;
+    return jvalue_parse(jvalue_find(line, "retention")->raw, /* node_depth */ 1, &import->arena, &limits, NULL) == OK &&
+           client_json_bool(limits, "override_rules", false);
+}
+
 /* Parses one input line and queues it, or reports why it is invalid. Returns false if the import has stopped. */
 static bool process_line(struct import *import, struct bytes text)
 {
@@ -515,7 +530,7 @@ static bool process_line(struct import *import, struct bytes text)
     }
 
     if (is_setting(line, "hold"))
-        return apply_hold(import, text);
+        return apply_protection(import, text, /* target */ NULL);
     if (is_setting(line, "block") || is_setting(line, "rule")) {
         defer_setting(import, text, /* target */ NULL);
         return true;
@@ -527,6 +542,8 @@ static bool process_line(struct import *import, struct bytes text)
         return true;
     }
     if (is_setting(line, "retention")) {
+        if (overrides_rules(import, line))
+            return apply_protection(import, text, target);
         defer_setting(import, text, target);
         return true;
     }

@@ -17,6 +17,8 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
     struct import_target *target = item->target;
     buf_clear(&worker->problem);
     client_print_problem(status, error_json, &worker->problem);
+    if (!import_has_seq(item) && strstr(buf_string(&worker->problem), err_slug(ERR_TIMESTAMP_TOO_EARLY)) != NULL)
+        buf_append_string(&worker->problem, IMPORT_ADJUST_HINT);
     import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
     item->is_settled = true;
 

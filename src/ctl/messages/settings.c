@@ -29,7 +29,10 @@ static json_t *copy_non_null_members(const json_t *object, const char *prefix)
 
 static json_t *limits_of(const json_t *reply)
 {
-    return copy_non_null_members(reply, LIMIT_PREFIX);
+    json_t *ret = copy_non_null_members(reply, LIMIT_PREFIX);
+    if (jtree_get_bool(reply, "override_rules", false))
+        json_object_set_new(ret, "override_rules", json_true());
+    return ret;
 }
 
 /* Converts a rule or a hold from the form of a reply to that of a request. In a request, one that applies to all

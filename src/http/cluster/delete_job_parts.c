@@ -317,6 +317,7 @@ static json_t *delete_details_json(const struct job_sum *job)
         {selection_count_users(selected) > 1 ? "from_uids" : "from_uid", has_users ? users_json(selected) : NULL},
         {"message_count", jtree_u64(job->messages)}, {"held_message_count", jtree_u64(job->held_messages)},
         {"delete_count", jtree_u64(job->deletes)},
+        {"since_timestamp", selected->since_ms != 0 ? jtree_u64(selected->since_ms) : NULL},
         {"before_timestamp", selected->before_ms != 0 ? jtree_u64(selected->before_ms) : NULL},
         {"channel_type", type_filter_is_set(selected->channel_type)
                              ? jtree_u64((uint64_t)type_filter_get(selected->channel_type))

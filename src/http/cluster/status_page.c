@@ -25,17 +25,10 @@ static const char content_policy[] =
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/* Replies with an embedded file, or with 304 if the browser has it already. The ETag is a hash of the content, and
- * "no-cache" makes the browser check it each time, so an upgrade shows at once. */
 static void send_file(struct request *req, const struct ui_file *file)
 {
-    snprintf(req->etag, sizeof(req->etag), "\"%016" PRIx64 "\"", hash64_of(file->content, /* key */ 0));
     reply_header(req, "Content-Security-Policy", content_policy);
     reply_header(req, "Referrer-Policy", "no-referrer");
-    reply_header(req, "Cache-Control", "no-cache");
-
-    if (reply_if_unchanged(req))
-        return;
     reply_static(req, file->media, file->content);
 }
 

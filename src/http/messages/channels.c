@@ -20,7 +20,7 @@
 
 /* Writes a channel as JSON. leader is the node that leads its slot. is_listed: the channel is an item of a list, and
  * not the whole reply. */
-static void write_channel(const struct request *req, struct buf *out, const struct msg_channel *channel, node_id leader,
+static void write_channel(struct request *req, struct buf *out, const struct msg_channel *channel, node_id leader,
                           bool is_listed)
 {
     buf_put_u8(out, '{');
@@ -52,13 +52,10 @@ static void write_channel(const struct request *req, struct buf *out, const stru
 
     /* The reply for a single channel leaves the retention limits out: its ETag does not depend on them, so a client's
      * cache could keep showing outdated limits. */
-    const struct retention limits = {.max_age_ms = channel->retention_max_age_ms,
-                                     .max_messages = channel->retention_max_messages,
-                                     .max_bytes = channel->retention_max_bytes};
-    if (is_listed && !retention_is_none(&limits)) {
+    if (is_listed && !channel_limits_are_none(&channel->limits)) {
         jwrite_key(out, "retention");
         buf_put_u8(out, '{');
-        retention_limits_write(out, &limits, /* is_rule */ false);
+        retention_limits_write_channel(req, out, channel);
         buf_put_u8(out, '}');
     }
 

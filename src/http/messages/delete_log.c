@@ -475,12 +475,16 @@ static void ask_records(struct slot_scan *scan, uint32_t slot, uint32_t limit, s
     const struct list_state *state = (const struct list_state *)scan;
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETES, .deletes = state->query};
     ret->deletes.slot = slot;
+
+    /* The slot applies all filters. Otherwise the end of a page would depend on records that the caller may not see. */
+    ret->deletes.channel_type = state->channels.channel_type;
+    ret->deletes.channel_prefix = state->channels.channel_prefix;
     ret->deletes.limit = limit;
     if (slot != scan->slot)
         ret->deletes.since_index = 0;
 }
 
-/* Runs when scan->slot has answered. Writes its records that match the channel filter, and notes where the list
+/* Runs when scan->slot has answered. Writes its records, and notes where the list
  * continues. */
 static enum err write_slot_records(struct request *req, struct slot_scan *scan, struct why *why)
 {
@@ -503,12 +507,9 @@ static enum err write_slot_records(struct request *req, struct slot_scan *scan, 
         found.next_index = found.records[found.count - 1].log_index;
     }
 
-    for (uint32_t i = 0; i < found.count; i++) {
-        if (selection_has_channel(&state->channels, found.records[i].channel)) {
-            write_item(req, &found.records[i]);
-            scan->items_left--;
-        }
-    }
+    for (uint32_t i = 0; i < found.count; i++)
+        write_item(req, &found.records[i]);
+    scan->items_left -= found.count;
     arena_done(&arena);
 
     /* Remember the floor for the end of the reply, and the log index after which the list continues. */

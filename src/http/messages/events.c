@@ -7,7 +7,6 @@
 
 void events_start(struct request *req, request_stream_more *more, void *state)
 {
-    reply_header(req, "Cache-Control", "no-store");
     reply_header(req, "X-Accel-Buffering", "no"); /* for nginx */
     request_stream(req, req->accepts, more, state);
 }

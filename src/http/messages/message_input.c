@@ -305,7 +305,12 @@ static enum err read_import_members(struct request *req, struct message_input *i
         err = json_fields_number(object, "message_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, /* ret_has */ NULL, &why);
     if (err == OK)
         err = read_import_position(req, object, &original->import_position, &why);
+    if (err == OK)
+        err = json_fields_bool(object, "adjust_timestamp", &original->may_be_raised, &why);
 
+    if (err == OK && original->may_be_raised && (original->import_position.count == 0 || original->seq != 0))
+        err =
+            why_set(&why, ERR_BAD_PARAMETER, "'adjust_timestamp' needs 'import_position', and excludes 'message_seq'");
     if (err == OK && command_original_is_import(original) && item->has_expected_last_seq)
         err = why_set(&why, ERR_BAD_PARAMETER,
                       "'expected_last_seq' cannot be used with 'message_seq' or 'import_position'");

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* PUT, GET and DELETE .../retention: the retention limits of one channel. A limit of 0 means none. The limits are
- * stored with the channel and replicated through the Raft log. Rules, which set limits for many channels, are in
- * rules.c. */
+/* PUT, GET and DELETE .../retention: the retention limits of one channel. They are stored with the channel, and
+ * replicated through the Raft log. Rules, which set limits for many channels, are in rules.c. The lowest limit is in
+ * force, unless the channel overrides the rules. */
 #include <inttypes.h>
 
+#include "http/request/access.h"
 #include "http/request/json_fields.h"
 #include "http/messages/handlers.h"
 #include "http/messages/retention_limits.h"
@@ -14,8 +15,11 @@
 #include "wire/command.h"
 
 struct limits_request {
-    struct read_options options; /* for GET */
-    struct retention limits;
+    struct read_options options;  /* for GET */
+    struct channel_limits limits; /* that the request sets */
+    bool names_override;          /* the request says whether the channel overrides rules */
+    bool is_dry_run;
+    struct msg_channel channel; /* as it was read; in a reply, with `limits` */
 };
 
 /* Writes a member with a duration in the largest unit that divides it: "30d", "36h", "90s", "1500ms". 0 is written
@@ -48,7 +52,77 @@ void retention_limits_write(struct buf *out, const struct retention *limits, boo
         write_duration(out, "max_idle", limits->max_idle_ms);
 }
 
-/* Replies with the limits. dry_run_counts is what a dry run would delete; NULL if this is not a dry run. */
+/* ---- the limits in force ---------------------------------------------------------------------------- */
+static const struct limit_kind {
+    const char *name;
+    size_t offset; /* in struct retention */
+    bool is_duration;
+} limit_kinds[] = {
+    {"max_age", offsetof(struct retention, max_age_ms), true},
+    {"max_messages", offsetof(struct retention, max_messages), false},
+    {"max_bytes", offsetof(struct retention, max_bytes), false},
+    {"max_idle", offsetof(struct retention, max_idle_ms), true},
+};
+
+static uint64_t limit_of(const struct retention *limits, const struct limit_kind *kind)
+{
+    return *(const uint64_t *)(const void *)((const uint8_t *)limits + kind->offset);
+}
+
+/* Returns one limit in force, or 0. *ret_rule is the rule from which it comes, or NULL if it is the channel's own. */
+static uint64_t find_in_force(const struct msg_channel *channel, const struct limit_kind *kind,
+                              const struct retention_rule **ret_rule)
+{
+    const struct retention_rules rules = {.items = channel->rules, .count = channel->rules_count};
+    const struct retention in_force = retention_of(&rules, channel->channel, channel->limits);
+    uint64_t ret = limit_of(&in_force, kind);
+
+    *ret_rule = NULL;
+    for (uint32_t i = 0; i < rules.count && ret != limit_of(&channel->limits.own, kind); i++)
+        if (limit_of(&rules.items[i].limits, kind) == ret &&
+            !retention_rule_is_overridden(&rules.items[i], &channel->limits))
+            *ret_rule = &rules.items[i];
+    return ret;
+}
+
+/* Writes one limit in force. As in the list of rules, a caller sees the name of a rule only if its token covers all
+ * channels of that rule. */
+static void write_in_force(struct request *req, struct buf *out, const struct msg_channel *channel,
+                           const struct limit_kind *kind)
+{
+    const struct retention_rule *rule;
+    uint64_t value = find_in_force(channel, kind, &rule);
+    if (value == 0) {
+        jwrite_member_null(out, kind->name);
+        return;
+    }
+
+    jwrite_key(out, kind->name);
+    buf_put_u8(out, '{');
+    if (kind->is_duration)
+        write_duration(out, "value", value);
+    else
+        jwrite_member_u64(out, "value", value);
+
+    jwrite_member_text(out, "source", rule == NULL ? "channel" : "rule");
+    struct selection filter = rule == NULL ? (struct selection){0} : retention_filter(rule);
+    if (rule != NULL && access_check_selection(req, &filter, /* why */ NULL) == OK)
+        jwrite_member_string(out, "rule", rule->name);
+    buf_put_u8(out, '}');
+}
+
+void retention_limits_write_channel(struct request *req, struct buf *out, const struct msg_channel *channel)
+{
+    retention_limits_write(out, &channel->limits.own, /* is_rule */ false);
+    jwrite_member_bool(out, "override_rules", channel->limits.overrides != REACH_NONE);
+    jwrite_key(out, "in_force");
+    buf_put_u8(out, '{');
+    for (size_t i = 0; i < ARRAY_LEN(limit_kinds); i++)
+        write_in_force(req, out, channel, &limit_kinds[i]);
+    buf_put_u8(out, '}');
+}
+
+/* Replies with the limits of state->channel. dry_run_counts is what a dry run would delete; NULL if this is none. */
 static void reply_limits(struct request *req, const struct limits_request *state,
                          const struct msg_rules *dry_run_counts)
 {
@@ -56,7 +130,8 @@ static void reply_limits(struct request *req, const struct limits_request *state
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
-    retention_limits_write(out, &state->limits, /* is_rule */ false);
+    retention_limits_write_channel(req, out, &state->channel);
+    jwrite_member_bool(out, "held", state->channel.hold.len > 0);
     if (dry_run_counts != NULL) {
         jwrite_member_bool(out, "dry_run", true);
         jwrite_member_u64(out, "message_count", dry_run_counts->messages);
@@ -70,13 +145,8 @@ static void reply_limits(struct request *req, const struct limits_request *state
 static void reply_stored_limits(struct request *req)
 {
     struct limits_request *state = req->state;
-    struct msg_channel channel;
-    if (!read_options_channel(req, &channel))
-        return;
-    state->limits.max_age_ms = channel.retention_max_age_ms;
-    state->limits.max_messages = channel.retention_max_messages;
-    state->limits.max_bytes = channel.retention_max_bytes;
-    reply_limits(req, state, /* dry_run_counts */ NULL);
+    if (read_options_channel(req, &state->channel))
+        reply_limits(req, state, /* dry_run_counts */ NULL);
 }
 
 void retention_get_run(struct request *req)
@@ -105,11 +175,7 @@ static void reply_after_command(struct request *req)
 /* Sends the command that replaces the channel's limits, and then replies. */
 static void store_limits(struct request *req, const struct limits_request *state)
 {
-    struct command command = {.kind = COMMAND_SET_RETENTION,
-                              .set_retention = {.channel = req->channel,
-                                                .max_age_ms = state->limits.max_age_ms,
-                                                .max_messages = state->limits.max_messages,
-                                                .max_bytes = state->limits.max_bytes}};
+    struct command command = {.kind = COMMAND_SET_RETENTION, .set_retention = {req->channel, state->limits}};
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, reply_after_command);
 }
@@ -122,27 +188,80 @@ static void reply_dry_run(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 1, &answer, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else
         reply_limits(req, req->state, &answer.rules);
 }
 
-/* Starts counting the messages that the limits would delete. The query for that takes a rule, so the limits become a
- * rule for this channel alone, with an arbitrary name. */
+/* Starts counting the messages that the channel would lose with the new limits. */
 static void start_dry_run(struct request *req, const struct limits_request *state)
 {
     request_ask(req, MSG_QUERY_RULES)->rules =
-        (struct msg_rules_query){.tries_rule = true,
-                                 .is_one_channel = true,
-                                 .rule = {.name = bytes_of_string("channel"),
-                                          .channel_type = type_filter_of(req->channel.type),
-                                          .channel_prefix = req->channel.id,
-                                          .limits = state->limits}};
+        (struct msg_rules_query){.channel = req->channel, .limits = state->limits};
     req->is_long = true; /* counting may wait for the disk */
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, reply_dry_run);
+}
+
+/* Checks that the caller may replace the limits `old` with those of state->channel. */
+static enum err check_change(struct request *req, const struct limits_request *state, const struct channel_limits *old,
+                             struct why *why)
+{
+    if (old->overrides != REACH_NONE && old->overrides < access_reach(req))
+        return why_set(
+            why, ERR_FORBIDDEN,
+            "a token for more channels has let this one override rules, and only such a token can change that");
+
+    /* Otherwise a client that only sets some limit would hand the channel's history to the rules. */
+    if (old->overrides != REACH_NONE && !state->names_override)
+        return why_set(why, ERR_CONFLICT,
+                       "the channel overrides rules: set 'override_rules' to true to keep that, or to false to end it");
+
+    for (size_t i = 0; i < ARRAY_LEN(limit_kinds) && state->limits.overrides != REACH_NONE; i++) {
+        const struct retention_rule *rule;
+        (void)find_in_force(&state->channel, &limit_kinds[i], &rule);
+        if (rule != NULL)
+            return why_set(why, ERR_FORBIDDEN,
+                           "a rule has a lower '%s', and the token '%s' can override only the rules that it can change",
+                           limit_kinds[i].name, req->caller.name);
+    }
+    return OK;
+}
+
+/* Continues a PUT or DELETE after the channel was read. If it has no limits and gets none, nothing is written to the Raft
+ * log. */
+static void change_limits(struct request *req)
+{
+    struct limits_request *state = req->state;
+    struct why why = {.err = OK};
+    if (!read_options_channel(req, &state->channel))
+        return;
+
+    const struct channel_limits old = state->channel.limits;
+    state->channel.limits = state->limits;
+    if (check_change(req, state, &old, &why) != OK)
+        reply_problem(req, why.err, &why);
+    else if (state->is_dry_run)
+        start_dry_run(req, state);
+    else if (channel_limits_are_none(&old) && channel_limits_are_none(&state->limits))
+        reply_limits(req, state, /* dry_run_counts */ NULL);
+    else
+        store_limits(req, state);
+}
+
+/* Starts a PUT or DELETE by reading the channel. If parsing the request has failed with err, replies with that. */
+static void begin_change(struct request *req, enum err err, const struct why *why)
+{
+    if (err != OK) {
+        reply_problem(req, err, why);
+        return;
+    }
+
+    request_ask(req, MSG_QUERY_CHANNEL);
+    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
+    request_wait_calls(req, &req->call, 1, change_limits);
 }
 
 /* Reads a member with a duration above 0. Leaves *ret_ms unchanged if the member is absent or null. */
@@ -175,44 +294,31 @@ void retention_put_run(struct request *req)
     const struct jvalue *body = NULL;
     struct why why = {.err = OK};
     struct limits_request *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    bool is_dry_run = false;
+    bool overrides_rules = false;
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = json_fields_bool(body, "dry_run", &is_dry_run, &why);
+        err = json_fields_bool(body, "dry_run", &state->is_dry_run, &why);
     if (err == OK)
-        err = retention_limits_read(body, &state->limits, &why);
-    if (err == OK && retention_is_none(&state->limits))
-        err = why_set(&why, ERR_BAD_PARAMETER,
-                      "at least one of 'max_age', 'max_messages' and 'max_bytes' is needed; use "
-                      "DELETE to remove all limits");
+        err = json_fields_bool(body, "override_rules", &overrides_rules, &why);
+    if (err == OK)
+        err = retention_limits_read(body, &state->limits.own, &why);
 
-    if (err != OK)
-        reply_problem(req, err, &why);
-    else if (is_dry_run)
-        start_dry_run(req, state);
-    else
-        store_limits(req, state);
+    const struct jvalue *override = err == OK ? jvalue_find(body, "override_rules") : NULL;
+    state->names_override = override != NULL && override->kind != JVALUE_NULL;
+    state->limits.overrides = overrides_rules ? access_reach(req) : REACH_NONE;
+    if (err == OK && channel_limits_are_none(&state->limits))
+        err =
+            why_set(&why, ERR_BAD_PARAMETER,
+                    "at least one of 'max_age', 'max_messages', 'max_bytes' and \"override_rules\":true is needed; use "
+                    "DELETE to remove all limits");
+    begin_change(req, err, &why);
 }
 
-/* Continues a DELETE after the channel's state was read. The limits in the request's state are all 0, so sending
- * them removes the stored ones. If the channel has none, nothing is written to the Raft log. */
-static void remove_limits(struct request *req)
-{
-    const struct limits_request *state = req->state;
-    struct msg_channel channel;
-    if (!read_options_channel(req, &channel))
-        return;
-    if (channel.retention_max_age_ms == 0 && channel.retention_max_messages == 0 && channel.retention_max_bytes == 0)
-        reply_limits(req, state, /* dry_run_counts */ NULL);
-    else
-        store_limits(req, state);
-}
-
-/* Handles a DELETE. First reads the channel, to see whether it has any limits to remove. */
+/* Handles a DELETE, after which only the rules apply to the channel. */
 void retention_delete_run(struct request *req)
 {
-    req->state = arena_zero(&req->arena, sizeof(struct limits_request));
-    request_ask(req, MSG_QUERY_CHANNEL);
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, remove_limits);
+    struct why why = {.err = OK};
+    struct limits_request *state = req->state = arena_zero(&req->arena, sizeof(*state));
+    state->names_override = true;
+    begin_change(req, query_bool(&req->query, "dry_run", &state->is_dry_run, &why), &why);
 }

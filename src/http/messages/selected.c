@@ -179,30 +179,35 @@ struct deletion {
     bool has_client_salt, dry_run;
 };
 
+static struct bytes string_or_none(const struct jvalue *value)
+{
+    return value != NULL && value->kind == JVALUE_STRING ? value->string : BYTES_NONE;
+}
+
+/* Returns whether a member of the body is a duration before now, like "-30d". */
+static bool is_relative(const struct jvalue *body, const char *name)
+{
+    return bytes_has_prefix(string_or_none(jvalue_find(body, name)), bytes_of_string("-"));
+}
+
 /* Validates and stores a salt that the client has chosen. A client does that to make retries safe: the job's id is a
  * hash of the salt and the parsed request, so a retry finds the same job.
  *
- * `before` is the selector's time limit as text, or empty. It must not be relative. "-30d" would mean a later time in
- * the retry, which would then get another id and begin a second job. */
-static enum err accept_client_salt(struct request *req, struct bytes salt, struct bytes before, struct why *why)
+ * The selector's times must not be relative. "-30d" would mean a later time in the retry, which would then get another
+ * id and begin a second job. */
+static enum err accept_client_salt(struct request *req, struct bytes salt, const struct jvalue *body, struct why *why)
 {
     struct deletion *deletion = req->state;
-    bool is_relative = before.len > 0 && before.data[0] == '-'; /* like "-30d" */
-    if (is_relative)
+    if (is_relative(body, "since") || is_relative(body, "before"))
         return why_set(why, ERR_BAD_PARAMETER,
-                       "with a 'salt', 'before' must be an absolute time, so that a retry continues the same job: "
-                       "give RFC 3339 or milliseconds since 1970");
+                       "with a 'salt', 'since' and 'before' must be absolute times, so that a retry continues the same "
+                       "job: give RFC 3339 or milliseconds since 1970");
     if (!certificate_is_salt(salt))
         return why_set(why, ERR_BAD_PARAMETER, "'salt' must be %d random hex digits in lower case",
                        CERTIFICATE_SALT_DIGITS);
     deletion->salt = arena_string(&req->arena, salt);
     deletion->has_client_salt = true;
     return OK;
-}
-
-static struct bytes string_or_none(const struct jvalue *value)
-{
-    return value != NULL && value->kind == JVALUE_STRING ? value->string : BYTES_NONE;
 }
 
 /* Reads the selector and the options of a delete into *ret. If the body has a salt, stores it in req->state. */
@@ -226,7 +231,7 @@ static enum err read_body(struct request *req, struct command_delete_job *ret, b
     const struct jvalue *salt = jvalue_find(body, "salt");
     if (salt == NULL)
         return OK;
-    return accept_client_salt(req, string_or_none(salt), string_or_none(jvalue_find(body, "before")), why);
+    return accept_client_salt(req, string_or_none(salt), body, why);
 }
 
 /* Replies with the job's id and salt, when all slots have begun the job. No node stores the salt, so the client must

@@ -7,15 +7,6 @@
 #include "http/messages/deletes.h"
 #include "http/request/access.h"
 
-/* Sets ret->before_ms from the text of the member `before`. Only older messages are selected. */
-static enum err read_time_limit(const struct request *req, struct bytes text, struct selection *ret, struct why *why)
-{
-    enum err err = deletes_read_before(req, text, &ret->before_ms, why);
-    if (ret->before_ms == 0)
-        ret->before_ms = 1; /* 0 would mean no condition, and select all messages; 1 selects none */
-    return err;
-}
-
 /* Validates a complete selector, and checks the caller's access to its channels. */
 static enum err check_selector(struct request *req, struct selection *selection, struct why *why)
 {
@@ -68,7 +59,7 @@ static enum err check_all_or_condition(const struct jvalue *body, bool has_condi
     return why_set(
         why, ERR_BAD_PARAMETER,
         "the body must have either \"all\":true, or at least one of 'from_uid', 'from_uids', 'channel_type', "
-        "'channel_id', 'channel_prefix' and 'before'");
+        "'channel_id', 'channel_prefix', 'since' and 'before'");
 }
 
 enum err selector_of_body(struct request *req, const struct jvalue **ret_body, struct selection *ret, struct why *why)
@@ -80,7 +71,6 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
     const struct jvalue *body = *ret_body;
     const struct jvalue *user = jvalue_find(body, "from_uid");
     const struct jvalue *users = jvalue_find(body, "from_uids");
-    const struct jvalue *before = jvalue_find(body, "before");
     err = json_fields_channel_type(body, &ret->channel_type, why);
     if (err == OK)
         err = json_fields_name(body, "channel_id", &ret->channel_id, why);
@@ -88,8 +78,8 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
         err = json_fields_name(body, "channel_prefix", &ret->channel_prefix, why);
     if (err == OK && (user != NULL || users != NULL))
         err = read_users(req, user, users, ret, why);
-    if (err == OK && before != NULL) /* a time can also be a JSON number, which is parsed from its raw text */
-        err = read_time_limit(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
+    if (err == OK)
+        err = deletes_read_times(req, body, &ret->since_ms, &ret->before_ms, why);
 
     /* *ret was zeroed, so any field that is set now is a condition from the body. */
     bool has_condition = fields_present(selection_fields(ret)) != 0;

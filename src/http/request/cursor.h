@@ -21,7 +21,7 @@ struct cursor {
 
 /* Returns the scope of a list: a hash of its name, its channel (which may be empty) and any other fixed parameters. */
 uint64_t cursor_scope(const char *list, struct channel channel, struct bytes parameters);
-/* The scope of a list of the selected users and channels. It omits before_ms: a time such as "-30d" has another value
+/* The scope of a list of the selected users and channels. It omits the times: one such as "-30d" has another value
  * in each request. */
 uint64_t cursor_scope_of_selection(const char *list, const struct selection *selection);
 /* Appends the encoded cursor. It needs no escapes in JSON or in a query. */

@@ -82,6 +82,7 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
             value = bytes_of(separator + 1, (size_t)(item.data + item.len - separator) - 1);
             item.len = (size_t)(separator - item.data);
         }
+        bool has_plus = value.len > 0 && memchr(value.data, '+', value.len) != NULL;
         if (!path_decode(item, /* plus_is_space */ true, arena, &item) ||
             !path_decode(value, /* plus_is_space */ true, arena, &value))
             return why_set(why, ERR_BAD_PARAMETER, "invalid percent escape in the query");
@@ -93,6 +94,13 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
          * the error message quotes. */
         if (separator != NULL && value.len == 0)
             return refuse_empty(item, why);
+
+        /* In a path and in JSON, '+' stands for itself. A script that writes a phone number in all three ways would
+         * store it under another name than the one that it erases. */
+        if (has_plus && words_has("from_uid login_uid channel_id channel_prefix", item))
+            return why_set(why, ERR_BAD_PARAMETER,
+                           "'+' is ambiguous in '%.*s': write %%2B for a plus, or %%20 for a space", quoted_len(item),
+                           (const char *)item.data);
     }
     return OK;
 }

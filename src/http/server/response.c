@@ -45,6 +45,7 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     bool ok = add_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, reply_media_type(ex->req.media));
     ok &= add_header(response, "X-Request-Id", ex->req.id);
     ok &= add_header(response, "X-Content-Type-Options", "nosniff"); /* a browser must not run a payload as a page */
+    ok &= add_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store"); /* no delete would reach a cache */
 
     ok &= add_header(response, "Lethe-Node", digits_of(node_self(http_node(ex->req.http)), number));
     if (node_is_avoided(http_node(ex->req.http)))
@@ -334,7 +335,6 @@ static void make_event_source_retry(struct exchange *ex)
     ex->req.retry_after = NULL;
     ex->req.has_applied_index = false;
     ex->req.extra_headers_count = 0;
-    reply_header(&ex->req, "Cache-Control", "no-store");
 }
 
 enum MHD_Result response_queue(struct exchange *ex)

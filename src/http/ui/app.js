@@ -1258,7 +1258,7 @@ async function update() {
 // Returns the fields of a form that are not empty, as the end of a query. ids: the id of each field, by its parameter.
 function queryOf(ids) {
   const given = Object.entries(ids).filter(([, id]) => $(id).value);
-  return given.map(([name, id]) => "&" + new URLSearchParams({ [name]: $(id).value })).join("");
+  return given.map(([name, id]) => `&${name}=${encodeURIComponent($(id).value)}`).join("");
 }
 
 // Begins a new visit: a series of updates with one address, token and filter. The replies to the last one are dropped.

@@ -10,7 +10,8 @@
  * 0, "" or []. */
 #define WUKONG_UNSUPPORTED_IN_SEND "subscribers tag_key stream_no is_stream"
 #define WUKONG_UNSUPPORTED_IN_HEADER "no_persist sync_once"
-#define WUKONG_UNSUPPORTED_IN_SYNC "stream_v2 include_event_meta event_summary_mode"
+/* These ask for the content of streams too. Lethe stores no stream, so the reply is right whatever their values. */
+#define WUKONG_STREAMS_IN_SYNC "stream_v2 include_event_meta event_summary_mode"
 
 request_handler wukong_send_run, wukong_sync_run, wukong_max_seq_run, wukong_delete_range_run, wukong_health_run;
 /* Writes the members "msg" and "status" of an error, and returns the status. Invalid requests and conflicts get 400,

@@ -53,8 +53,7 @@ static bool is_unused(const struct jvalue *member)
 enum err wukong_check_members(const struct request *req, const struct jvalue *object, const char *allowed,
                               struct why *why)
 {
-    static const char unsupported[] =
-        WUKONG_UNSUPPORTED_IN_SEND " " WUKONG_UNSUPPORTED_IN_HEADER " " WUKONG_UNSUPPORTED_IN_SYNC;
+    static const char unsupported[] = WUKONG_UNSUPPORTED_IN_SEND " " WUKONG_UNSUPPORTED_IN_HEADER;
     for (const struct jvalue *member = object->first; member != NULL; member = member->next)
         if (words_has(unsupported, member->key) && !is_unused(member))
             return why_set(why, ERR_BAD_PARAMETER,

@@ -16,8 +16,9 @@
  *   2. CHANNEL_EMPTY if the part expects a message in the channel, and there is none.
  *      SEQ_MISMATCH if the channel's last seq or delete version is not the expected one, or the message has an
  *      original seq that is not the next one.
- *   3. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if the original time is out of bounds. If the message has an import
- *      position and no seq, a time that is too early is raised to that of the last message instead.
+ *   3. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if the original time is out of bounds. With may_be_raised, a time
+ *      that is too early is raised to that of the last message instead. Otherwise the later imported messages of the
+ *      part get BATCH_FAILED, because the import position must not pass one that was refused.
  *   4. USER_BLOCKED if the sender is blocked (users.c). An imported message becomes a hole instead.
  *   5. The message is stored.
  *
@@ -44,6 +45,7 @@ struct plan_part {
     /* The result of this part's first message whose original seq was refused. Later messages of the part whose
      * original seq is new get the same result (original_seq_refuses). */
     struct msg_append_result first_seq_refusal;
+    bool has_refused_position; /* a message with an import position and no seq was refused for its time */
 };
 
 /* What the phase look_up_all has read for an entry, and the results. A message's *position* in the entry, counted
@@ -360,7 +362,7 @@ static bool continues_channel(const struct plan_part *part, const struct command
 /* Checks that an imported message fits at the end of its channel: its original seq must be the next one, and its
  * original time neither too early nor in the future. An ordinary message always passes. An error is both returned
  * and stored in plan->results[position]. last_ms is the timestamp of the channel's previous message. */
-static enum err check_original(const struct entry *entry, const struct append_plan *plan, const struct plan_part *part,
+static enum err check_original(const struct entry *entry, const struct append_plan *plan, struct plan_part *part,
                                const struct command_original *original, uint32_t position, uint64_t last_ms)
 {
     struct msg_append_result *result = &plan->results[position];
@@ -368,16 +370,14 @@ static enum err check_original(const struct entry *entry, const struct append_pl
         return OK;
 
     const struct original_found *found = &plan->originals_found[position];
-
-    /* A message must not be earlier than the previous one. But a message from another system (it has an import
-     * position and no seq) is not refused for that. Its time is raised to last_ms when it is stored. */
-    bool may_be_raised = original->seq == 0 && original->import_position.count != 0;
-    uint64_t earliest_ms = may_be_raised ? 0 : last_ms;
-
+    bool has_only_position = original->seq == 0 && original->import_position.count != 0;
     if (!continues_channel(part, original, found))
         result->err = ERR_SEQ_MISMATCH;
+    else if (has_only_position && part->has_refused_position)
+        result->err = ERR_BATCH_FAILED;
     else
-        original_check_time(original, earliest_ms, entry->command->time_ms, result);
+        original_check_time(original, original->may_be_raised ? 0 : last_ms, entry->command->time_ms, result);
+    part->has_refused_position |= has_only_position && result->err != OK;
     return result->err;
 }
 

@@ -86,13 +86,16 @@ void expiry_done(struct msg *msg)
     buf_done(&msg->batch_notifications);
 }
 
-struct retention own_limits(const struct row_channel *row)
+struct channel_limits own_limits(const struct row_channel *row)
 {
-    struct msg_channel own = {0};
-    retention_decode(row->retention, &own);
-    return (struct retention){.max_age_ms = own.retention_max_age_ms,
-                              .max_messages = own.retention_max_messages,
-                              .max_bytes = own.retention_max_bytes};
+    struct channel_limits ret = {0};
+    if (row->retention.len == 0)
+        return ret;
+
+    /* Limits that cannot be read may have overridden the rules, so nothing may be deleted then. */
+    struct codec codec = codec_reader(row->retention, /* arena */ NULL);
+    channel_limits_fields(&codec, &ret);
+    return codec_is_done(&codec) ? ret : (struct channel_limits){.overrides = REACH_ALL};
 }
 
 struct retention limits_in_force(const struct slot *slot, const struct head *head)

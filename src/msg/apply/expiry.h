@@ -20,7 +20,7 @@ MUST_USE enum err drop_ttls_cache_heads(struct msg *msg, struct slot *slot, cons
                                         struct why *why);
 
 /* Returns the retention limits that the channel row itself stores. */
-struct retention own_limits(const struct row_channel *row);
+struct channel_limits own_limits(const struct row_channel *row);
 
 /* Returns the limits that apply to a channel, from its own and from the rules of the slot. */
 struct retention limits_in_force(const struct slot *slot, const struct head *head);

@@ -98,7 +98,7 @@ static enum err head_read_error(const struct head *head, enum err err, const cha
 /* Fills head from its channel row. The head keeps copies of the row's byte strings. */
 static void set_row(struct head *head, const struct row_channel *row)
 {
-    assert(row->retention.len <= MSG_RETENTION_BYTES);
+    assert(row->retention.len <= CHANNEL_LIMITS_MAX_BYTES);
     head->row = *row;
     head->exists = true;
     head->row_hash = row_channel_hash(head->slot, head->channel, row);
@@ -132,7 +132,7 @@ static enum err load_row(struct msg *msg, struct head *head, struct why *why)
     }
     if (err != OK)
         return head_read_error(head, err, "row", why);
-    if (row.retention.len > MSG_RETENTION_BYTES)
+    if (row.retention.len > CHANNEL_LIMITS_MAX_BYTES)
         return head_read_error(head, ERR_CORRUPT, "settings", why);
 
     set_row(head, &row);

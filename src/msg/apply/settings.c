@@ -217,9 +217,9 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     if (err != OK)
         return err;
 
-    /* A limit of 0 means none. Removing the limits of a channel that does not exist must not create it. Setting a limit
-     * does create it, in head_put_row. */
-    bool has_limits = set->max_age_ms != 0 || set->max_messages != 0 || set->max_bytes != 0;
+    /* Removing the limits of a channel that does not exist must not create it. Setting a limit does create it, in
+     * head_put_row. */
+    bool has_limits = !channel_limits_are_none(&set->limits);
     if (!head->exists && !has_limits)
         return OK;
     if (!head->exists)
@@ -227,28 +227,16 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
 
     /* The head keeps the encoded limits, and its row points to them. */
     struct buf buf = BUF_INIT;
-    buf_put_le64(&buf, set->max_age_ms);
-    buf_put_le64(&buf, set->max_messages);
-    buf_put_le64(&buf, set->max_bytes);
-    static_assert(MSG_RETENTION_BYTES == 24, "three le64");
-    memcpy(head->retention, buf.data, MSG_RETENTION_BYTES);
+    struct codec codec = codec_writer(&buf);
+    channel_limits_fields(&codec, (struct channel_limits *)&set->limits);
+    assert(buf.len <= sizeof(head->retention));
+    memcpy(head->retention, buf.data, buf.len);
+    head->row.retention = has_limits ? bytes_of(head->retention, buf.len) : BYTES_NONE;
     buf_done(&buf);
 
-    head->row.retention = has_limits ? bytes_of(head->retention, MSG_RETENTION_BYTES) : BYTES_NONE;
     head_put_row(msg, slot, head, entry->index);
-    if (has_limits)
-        expiry_request_check(msg, slot->id, head->channel); /* its messages may exceed the new limits already */
+    expiry_request_check(msg, slot->id, head->channel); /* the new limits, or a rule again, may be exceeded already */
     return OK;
-}
-
-void retention_decode(struct bytes stored, struct msg_channel *ret)
-{
-    if (stored.len == MSG_RETENTION_BYTES) {
-        struct reader reader = reader_of(stored);
-        ret->retention_max_age_ms = reader_le64(&reader);
-        ret->retention_max_messages = reader_le64(&reader);
-        ret->retention_max_bytes = reader_le64(&reader);
-    }
 }
 
 enum err members_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)

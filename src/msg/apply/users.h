@@ -29,11 +29,6 @@ bool user_is_blocked(const struct slot *slot, struct bytes from_uid);
 void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete_job *row);
 void users_end_job(struct msg *msg, struct slot *slot, uint64_t log_index); /* log_index: of the job's BEGIN */
 void users_free_jobs(struct msg *msg, struct slot *slot);                   /* call it before the slot is freed */
-/* Whether the job leaves no older message of its users in the channels that it selects, if it finishes. */
-static inline bool job_covers_whole_users(const struct row_delete_job *row)
-{
-    return row->selection.before_ms == 0;
-}
 
 struct user_row {
     struct bytes from_uid;

@@ -92,7 +92,7 @@ static bool record_channel(struct msg_catalog *catalog, const struct store_row *
     const struct backup_scope *scope = &catalog->scope;
     if (channel_check(row->channel, NULL) != OK || channel_slot(row->channel, scope->slot_count) != scope->slot)
         return false;
-    if (row->channel_row.last_seq > MSG_SEQ_MAX || row->channel_row.retention.len > MSG_RETENTION_BYTES)
+    if (row->channel_row.last_seq > MSG_SEQ_MAX || row->channel_row.retention.len > CHANNEL_LIMITS_MAX_BYTES)
         return false;
     if (row->channel_row.log_index > scope->index)
         return false;

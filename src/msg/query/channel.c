@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Queries about one channel, the channels of a slot, and a slot as a whole. */
+#include "msg/apply/expiry.h"
 #include "msg/query/view.h"
 
 /* Fills *ret with the counters, the settings and the legal hold of the view's channel. The bounds must be loaded. */
 static enum err describe_channel(const struct view *view, struct arena *arena, struct msg_channel *ret, struct why *why)
 {
-    struct holds holds;
-    enum err err = view_read_holds(view, arena, &holds, why);
+    struct retention_rules rules;
+    enum err err = rules_read(view->store, view->snapshot, view->slot, arena, &rules, why);
     if (err == OK)
-        view_describe_channel(view, &holds, arena, ret);
+        view_describe_channel(view, &rules, arena, ret);
     return err;
 }
 
@@ -53,8 +54,8 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
     struct msg_channel *channels = NULL;
     uint64_t bytes = 0;
     bool more = false;
-    struct holds holds;
-    enum err err = view_read_holds(view, arena, &holds, why);
+    struct retention_rules rules;
+    enum err err = rules_read(view->store, view->snapshot, view->slot, arena, &rules, why);
 
     struct store_iter *iter =
         store_iter_channels(view->store, view->snapshot, view->slot, query->type, query->prefix, query->after);
@@ -70,8 +71,9 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
         if (err == ERR_CORRUPT && query->accepts_damaged)
             err = view_load_bounds_before_damage(view, why);
         if (err == OK) {
-            view_describe_channel(view, &holds, arena, &channels[count]);
+            view_describe_channel(view, &rules, arena, &channels[count]);
             bytes += sizeof(*channels) + channels[count].channel.id.len;
+            bytes += channels[count].rules_count * (sizeof(*rules.items) + RULE_NAME_MAX_BYTES + CHANNEL_ID_MAX_BYTES);
             count++;
         }
     }

@@ -337,10 +337,10 @@ enum err view_read_holds(const struct view *view, struct arena *arena, struct ho
     return err;
 }
 
-void view_describe_channel(const struct view *view, const struct holds *holds, struct arena *arena,
+void view_describe_channel(const struct view *view, const struct retention_rules *rules, struct arena *arena,
                            struct msg_channel *ret)
 {
-    const struct hold *hold = holds_covering(holds, view->channel);
+    const struct hold *hold = holds_covering(&rules->holds, view->channel);
 
     /* The row's deleted_count includes the skipped seqs, which the answer reports separately. */
     *ret = (struct msg_channel){
@@ -357,8 +357,17 @@ void view_describe_channel(const struct view *view, const struct holds *holds, s
         .import_position = view->row.import_position,
         .hold = hold == NULL ? BYTES_NONE : arena_copy(arena, hold->name),
         .applied_index = view->applied.index,
+        .limits = own_limits(&view->row),
     };
-    retention_decode(view->row.retention, ret);
+
+    struct retention_rule *matching = NULL;
+    for (uint32_t i = 0, capacity = 0; i < rules->count; i++) {
+        if (!retention_rule_matches(&rules->items[i], view->channel))
+            continue;
+        if (ret->rules_count == capacity)
+            ret->rules = matching = arena_grow(arena, matching, ret->rules_count, &capacity, sizeof(*matching));
+        matching[ret->rules_count++] = rules->items[i];
+    }
 
     /* List the first DELETE_RANGES_MAX ranges of skipped seqs. The answer omits any further ones. */
     uint32_t count = skipped_count(view->row.skipped);

@@ -30,6 +30,9 @@ void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_del
 /* Whether a record passes the query's filters. A filter that is 0 or empty is not set. */
 static bool matches_query(const struct msg_deletes_query *query, const struct row_delete_record *row)
 {
+    if (!type_filter_matches(query->channel_type, row->channel.type) ||
+        !bytes_has_prefix(row->channel.id, query->channel_prefix))
+        return false;
     if (query->only_requested && !delete_is_requested(&row->origin))
         return false;
     if (query->since_ms != 0 && row->deleted_at_ms < query->since_ms)

@@ -683,13 +683,12 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
 }
 
 /* ---- rules, and their dry run ------------------------------------------------------------------ */
-/* For the dry run of a rule: counts in *ret the messages that query->rule would delete in the view's channel. Messages
- * that a legal hold protects are counted separately. */
-static enum err count_rule_in_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
-                                      struct why *why)
+/* For a dry run: counts in *ret the messages that these limits would delete in the view's channel. Messages that a legal
+ * hold protects are counted separately. */
+static enum err count_in_channel(struct view *view, struct retention limits, uint64_t now_ms, struct msg_rules *ret,
+                                 struct why *why)
 {
-    struct limits_plan plan = {
-        .view = view, .now_ms = query->now_ms, .limits = query->rule.limits, .is_restored = ret->rules.is_restored};
+    struct limits_plan plan = {.view = view, .now_ms = now_ms, .limits = limits, .is_restored = ret->rules.is_restored};
     enum err err = make_plan(&plan, why);
     if (err != OK || !deletes_something(&plan))
         return err;
@@ -720,14 +719,10 @@ static enum err count_rule_in_channels(struct view *view, const struct msg_rules
     for (uint32_t channels_read = 1; err == OK && /* not stopped */ ret->next.id.len == 0 && store_iter_next(iter);
          channels_read++) {
         struct channel channel = store_iter_channel(iter);
-        /* With is_one_channel, the prefix is the whole id of the wanted channel. For the prefix "ab", the channel "ab"
-         * sorts before "abc", so stop at the first longer id. */
-        if (query->is_one_channel && channel.id.len > query->rule.channel_prefix.len)
-            break;
-
+        struct channel_limits limits = own_limits(store_iter_channel_row(iter));
         err = view_move_with_row(view, channel, store_iter_channel_row(iter), why);
-        if (err == OK)
-            err = count_rule_in_channel(view, query, ret, why);
+        if (err == OK && !retention_rule_is_overridden(&query->rule, &limits))
+            err = count_in_channel(view, query->rule.limits, query->now_ms, ret, why);
         if (channels_read == SCAN_CHECKS_MAX)
             ret->next = (struct channel){channel.type, arena_copy(arena, channel.id)};
     }
@@ -736,6 +731,18 @@ static enum err count_rule_in_channels(struct view *view, const struct msg_rules
     if (err == OK && iter_err != OK)
         return why_set(why, iter_err, "cannot list the channels of slot %u", view->slot);
     return err;
+}
+
+/* For the dry run of a channel's limits: counts in *ret what query->channel would lose with query->limits. */
+static enum err count_limits(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
+                             struct why *why)
+{
+    enum err err = view_move_to_channel(view, query->channel, why);
+    if (err == OK)
+        err = view_load_bounds(view, why);
+    if (err != OK)
+        return err;
+    return count_in_channel(view, retention_of(&ret->rules, query->channel, query->limits), query->now_ms, ret, why);
 }
 
 /* ---- the dry run of lifting a hold --------------------------------------------------------------- */
@@ -925,6 +932,8 @@ enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_qu
     if (err == OK && query != NULL) {
         if (query->tries_rule)
             err = count_rule_in_channels(&view, query, arena, ret, why);
+        else if (query->channel.id.len > 0)
+            err = count_limits(&view, query, ret, why);
         else if (query->hold_to_lift.len > 0)
             err = count_lifted(&view, query, arena, ret, why);
     }

@@ -4,7 +4,8 @@
  *
  * If the selection names users, the index of users gives their channels, and each channel is read from the first
  * message of these users on. Otherwise all channels that match are read. Log indexes and timestamps ascend with the
- * seqs, so the search in a channel ends at the first message that reaches below_index or before_ms. */
+ * seqs, so the search in a channel begins with a binary search for since_ms, and ends at the first message that reaches
+ * below_index or before_ms. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -133,6 +134,30 @@ static void add_channel(struct selected_search *walk, struct msg_selected_channe
     ret->channels = walk->channels;
 }
 
+/* Advances *seq over the messages of a channel that are older than the selection's since_ms. That only saves reads, so
+ * damage leaves *seq as it is: the scan decides what a damaged row means. */
+static enum err skip_older(const struct selected_search *walk, struct channel name, uint64_t *seq)
+{
+    struct view view = {
+        .store = walk->store, .snapshot = (struct store_snapshot *)walk->snapshot, .slot = walk->query->slot};
+    uint64_t last_older_seq = 0, since_ms = walk->query->selection.since_ms;
+    store_value_init(&view.value);
+    store_value_init(&view.scratch);
+
+    enum err err = view_move_to_channel(&view, name, /* why */ NULL);
+    if (err == OK)
+        err = view_load_bounds(&view, /* why */ NULL);
+    if (err == OK && view.last_timestamp_ms < since_ms)
+        last_older_seq = view.last_seq;
+    else if (err == OK)
+        err = view_last_before(&view, *seq, view.last_seq, since_ms, &last_older_seq, /* why */ NULL);
+    *seq = MAX(*seq, last_older_seq + 1);
+
+    store_value_done(&view.value);
+    store_value_done(&view.scratch);
+    return err == ERR_CORRUPT ? OK : err;
+}
+
 /* Opens the deleted ranges of a channel from seq on. They let the search jump over deleted messages, and notice a lost
  * one. It finds all stored messages without them. So if the channel row is missing or damaged, *ret has no ranges, and
  * that is no error. */
@@ -168,7 +193,9 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     walk->messages_capacity = walk->ranges_capacity = 0;
 
     struct deleted_ranges deleted_ranges;
-    enum err err = open_deleted_ranges(walk, name, seq, &deleted_ranges);
+    enum err err = walk->query->selection.since_ms == 0 ? OK : skip_older(walk, name, &seq);
+    if (err == OK)
+        err = open_deleted_ranges(walk, name, seq, &deleted_ranges);
     if (err != OK)
         return err;
 
@@ -181,7 +208,8 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
             break;
 
         struct bytes users = walk->query->selection.from_uid;
-        bool is_selected = users.len == 0 || selection_has_user(users, row->body.from_uid);
+        bool is_selected = (users.len == 0 || selection_has_user(users, row->body.from_uid)) &&
+                           row->timestamp_ms >= walk->query->selection.since_ms;
 
         /* If the answer has no room for this message, stop. The next query begins with it. */
         ret->more = has_reached_limit(walk);

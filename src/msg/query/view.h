@@ -83,9 +83,9 @@ void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_del
 /* Reads the legal holds of the view's slot into arena. */
 MUST_USE enum err view_read_holds(const struct view *view, struct arena *arena, struct holds *ret, struct why *why);
 
-/* Fills *ret with the counters and settings of the view's channel. The bounds must be loaded. `holds` has all legal
- * holds, and *ret names one that covers the channel. The strings and arrays of *ret are allocated in `arena`. */
-void view_describe_channel(const struct view *view, const struct holds *holds, struct arena *arena,
+/* Fills *ret with the counters and settings of the view's channel, whose bounds must be loaded. `rules` are those of the
+ * slot, in `arena`. The strings and arrays of *ret are there too. */
+void view_describe_channel(const struct view *view, const struct retention_rules *rules, struct arena *arena,
                            struct msg_channel *ret);
 
 /* Copies a message, with its strings, into arena. Leaves out the payload if the arena's budget refuses it; msg_ask

@@ -171,6 +171,7 @@ class Contract:
 
     def check_headers(self, reply, headers, where):
         equal(reply.headers.get("x-content-type-options"), "nosniff", f"{where}: X-Content-Type-Options")
+        equal(reply.headers.get("cache-control"), "no-store", f"{where}: Cache-Control")
         described = {name.lower(): self.resolve(header) for name, header in headers.items()}
         unknown = set(reply.headers) - set(described) - GENERAL_HEADERS
         check(not unknown, where, "headers are not described:", sorted(unknown))

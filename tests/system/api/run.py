@@ -21,6 +21,8 @@ MODULES = [
     "test_batch",
     "test_deletes",
     "test_destructive",
+    "test_effects",
+    "test_periods",
     "test_certificate",
     "test_users",
     "test_selectors",

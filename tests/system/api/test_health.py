@@ -38,7 +38,7 @@ def test_version(daemon):
 
 
 def test_ui(daemon):
-    """The status page and its files have a strict content policy and ETags."""
+    """The status page and its files have a strict content policy."""
     client = Client(daemon)
     total = 0
     for target, kind in [
@@ -55,7 +55,6 @@ def test_ui(daemon):
         check("default-src 'none'" in policy and "unsafe" not in policy, policy)
         equal(reply.headers["x-content-type-options"], "nosniff")
         total += len(reply.body)
-        client.get(target, {"If-None-Match": reply.headers["etag"]}, expect=304)
     check(total < 100_000, total)
     page = client.get("/ui/", expect=200).body.decode()
     check(not re.search(r"\son[a-z]+=|style=|https?://(?!www.w3.org)", page), "inline code or external resources")

@@ -398,9 +398,8 @@ def test_import_of_its_own_export(daemon):
     """An export ends where the channel ended when it began."""
     client, channel = Client(daemon), (2, "loop")
     client.fill(channel, 3000)
-    code, out, err = lethectl(
-        daemon, "lethectl export 2/loop -q | sed 's/\"message_seq\":[0-9]*,//' | lethectl import -q --batch 100"
-    )
+    without_seqs = "lethectl export 2/loop -q | sed 's/\"message_seq\":[0-9]*,//'"
+    code, out, err = lethectl(daemon, without_seqs + " | lethectl import -q --batch 100 --adjust-times")
     check(code == 0 and "stored 3,000 messages" in out, code, out, err)
     equal(client.page(channel, "limit=1")["last_seq"], 6000)
 

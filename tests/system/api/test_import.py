@@ -187,7 +187,12 @@ def test_a_line_without_a_channel(daemon):
         check(f"channel 2/{action}-0 has stopped, because line {len(a) + 1} may" in errors, errors)
 
         second = {"kept": ["{"], "corrected": b, "removed": []}[action]
-        load(daemon, text_of([*a, *second, *c, *d]), expect={"kept": 5, "corrected": 1, "removed": 0}[action])
+        load(
+            daemon,
+            text_of([*a, *second, *c, *d]),
+            "--adjust-times",
+            expect={"kept": 5, "corrected": 1, "removed": 0}[action],
+        )
         found = collections.defaultdict(str)
         for line in map(json.loads, ctl(daemon, "export", "--all", "--channel-prefix", action).stdout.splitlines()):
             found[line["channel_id"]] += line["payload"]
@@ -196,7 +201,7 @@ def test_a_line_without_a_channel(daemon):
 
     lines = [line_of("moved", "a"), "{", *(line_of("moved", "cd"[at], timestamp=OLD + at) for at in (0, 1))]
     load(daemon, text_of(lines), expect=5)
-    load(daemon, text_of([lines[0], *lines[2:], line_of("moved", "b", timestamp=OLD)]))
+    load(daemon, text_of([lines[0], *lines[2:], line_of("moved", "b", timestamp=OLD)]), "--adjust-times")
     stored = [(one["payload"], one["timestamp"] - OLD) for one in Client(daemon).page((2, "moved"))["messages"]]
     equal(stored, [("a", 0), ("c", 0), ("d", 1), ("b", 1)])
 
@@ -245,9 +250,16 @@ def test_times_of_neighbours(daemon):
         {"timestamp": OLD + 9, "ttl": "4000000000s"},
     ]
     lines = [line_of("neighbours", str(at), **time) for at, time in enumerate(times)]
-    equal(load(daemon, text_of(lines[:5]))[0], {"stored": 5, "other_time": 3})
+
+    # A line that has a time keeps it, or is refused. That holds for the line before it, and for a live message.
+    equal(load(daemon, text_of(lines[:5]), "--dry-run", expect=1)[1], [4])
+    counts, _, errors = load(daemon, text_of(lines[:5]), expect=1)
+    check(counts == {"stored": 3, "other_time": 2, "failed": 2} and "--adjust-times" in errors, counts, errors)
+    equal(load(daemon, text_of(lines[:5]), "--adjust-times")[0], {"stored": 2, "other_time": 1, "duplicates": 3})
     now = client.send(channel)["timestamp"]
-    equal(load(daemon, text_of(lines))[0], {"stored": 1, "other_time": 1, "duplicates": 5})
+    equal(load(daemon, text_of(lines), "--dry-run", expect=1)[1], [6])
+    equal(load(daemon, text_of(lines), expect=1)[1], [6])
+    equal(load(daemon, text_of(lines), "--adjust-times")[0], {"stored": 1, "other_time": 1, "duplicates": 5})
     stored = client.page(channel)["messages"]
     equal([one["timestamp"] for one in stored], [OLD + 5] * 5 + [now] * 2)
     equal(stored[-1]["expires_at"] // 10000, (OLD + 9) // 10000 + 400000000)
@@ -492,7 +504,8 @@ def check_conversion(daemon, done, wanted, lost, other_time=0):
     """wanted: (sender, time, id, version, payload) of each message, by channel. lost: counts, by a part of their
     text"""
     count = sum(map(len, wanted.values()))
-    equal(load(daemon, done.stdout)[0], {"stored": count} | ({"other_time": other_time} if other_time else {}))
+    counts = load(daemon, done.stdout, *["--adjust-times"] * bool(other_time))[0]
+    equal(counts, {"stored": count} | ({"other_time": other_time} if other_time else {}))
     equal(load(daemon, done.stdout)[0], {"duplicates": count})
     for channel, messages in wanted.items():
         equal(

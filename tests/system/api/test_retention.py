@@ -39,7 +39,12 @@ def test_set_get_delete(daemon):
     client, channel = Client(daemon), (6, "limits")
     path = path_of(channel) + "/retention"
     none = {"channel_type": 6, "channel_id": "limits", "max_age": None, "max_messages": None, "max_bytes": None}
-    equal(client.get(path, expect=200).json, none)
+    none |= {"override_rules": False, "held": False}
+
+    def own(reply):
+        return {name: value for name, value in reply.json.items() if name != "in_force"}
+
+    equal(own(client.get(path, expect=200)), none)
     for body, age in [
         ({"max_age": "30d", "max_messages": 100000, "max_bytes": 1073741824}, "30d"),
         ({"max_age": "48h0m0s"}, "2d"),
@@ -50,8 +55,8 @@ def test_set_get_delete(daemon):
         ({"max_bytes": 2**63 - 1}, None),
     ]:
         wanted = {**none, **{k: v for k, v in body.items() if k in none}, "max_age": age}
-        equal(client.ask("PUT", path, body, expect=200).json, wanted)
-        equal(client.get(path, expect=200).json, wanted)
+        equal(own(client.ask("PUT", path, body, expect=200)), wanted)
+        equal(own(client.get(path, expect=200)), wanted)
     for body in [
         {},
         {"max_age": None, "max_messages": None, "max_bytes": None},
@@ -69,10 +74,10 @@ def test_set_get_delete(daemon):
         7,
     ]:
         client.ask("PUT", path, body if isinstance(body, (dict, list)) else str(body), JSON, expect=400)
-    equal(client.get(path, expect=200).json, wanted)
-    equal(client.delete(path, expect=200).json, none)
-    equal(client.get(path, expect=200).json, none)
-    equal(client.delete(path, expect=200).json, none)
+    equal(own(client.get(path, expect=200)), wanted)
+    equal(own(client.delete(path, expect=200)), none)
+    equal(own(client.get(path, expect=200)), none)
+    equal(own(client.delete(path, expect=200)), none)
     client.post(path, {}, expect=405)
 
 
@@ -225,3 +230,81 @@ def test_tokens_and_rules(_daemon):
         it.ask("part", "DELETE", "/v1/retention/mine-0", expect=200)
         lists = [it.ask(token, "GET", "/v1/retention", expect=200).json["rules"] for token in ("part", "app")]
         equal([len(rules) for rules in lists], [15, 16])
+
+
+def sources(reply):
+    """Returns the limits in force, as {name: (value, source, rule)}."""
+    return {name: (one["value"], one["source"], one.get("rule")) for name, one in reply["in_force"].items() if one}
+
+
+def send_old(client, channel):
+    for _ in range(3):
+        client.send(channel, timestamp=1500000000000)
+
+
+def test_a_channel_can_override_the_rules(daemon):
+    client, kept, other = Client(daemon), (61, "board"), (61, "lunch")
+    path, rule = path_of(kept) + "/retention", {"channel_type": 61, "max_age": "30d", "max_idle": "9d"}
+    send_old(client, kept)
+    equal(sources(client.ask("PUT", path, {"override_rules": True}, expect=200).json), {})
+    send_old(client, other)
+    equal(client.ask("PUT", "/v1/retention/month", {**rule, "dry_run": True}, expect=200).json["message_count"], 3)
+    client.ask("PUT", "/v1/retention/month", {"channel_type": 61, "max_age": "30d"}, expect=200)
+    until(lambda: seqs(client.page(other)), [])
+    equal(seqs(client.page(kept)), [1, 2, 3])
+
+    # A longer limit alone does not pass for an exception, in any reply.
+    by_rule = {"max_age": ("30d", "rule", "month"), "max_messages": (5, "channel", None)}
+    limits = {"max_age": "3650d", "max_messages": 5}
+    equal(sources(client.ask("PUT", path_of(other) + "/retention", limits, expect=200).json), by_rule)
+    equal(sources(client.get(path_of(other) + "/retention", expect=200).json), by_rule)
+    listed = client.get("/v1/channels?channel_type=61&include_empty", expect=200).json["channels"]
+    equal({one["channel_id"]: sources(one["retention"]) for one in listed}, {"board": {}, "lunch": by_rule})
+
+    # The exception ends only on purpose, and a dry run counts what that would delete.
+    check("'override_rules'" in client.ask("PUT", path, {"max_messages": 9}, expect=409).json["detail"])
+    ending = {"max_messages": 9, "override_rules": False, "dry_run": True}
+    equal(client.ask("PUT", path, ending, expect=200).json["message_count"], 3)
+    reply = client.delete(path + "?dry_run", expect=200).json
+    equal((reply["message_count"], sources(reply)), (3, {"max_age": by_rule["max_age"]}))
+    equal(lethectl(daemon, "lethectl retention reset 61/board --dry-run")[:2], (0, "would delete 3 messages now\n"))
+    check(lethectl(daemon, "lethectl retention reset 61/board </dev/null")[0] != 0, "it did not ask")
+    equal(seqs(client.page(kept)), [1, 2, 3])
+
+    # A copy keeps the messages too, although the rule is there before they arrive.
+    exported = lethectl(daemon, "lethectl export 61/board")[1].splitlines()
+    check('"override_rules":true' in exported[0], exported)
+    code, out, err = lethectl(daemon, "lethectl export 61/board | lethectl import --channel 61/copy")
+    equal(code, 0, out + err)
+
+    check("rule month" in lethectl(daemon, "lethectl retention reset 61/board --yes")[1])
+    until(lambda: seqs(client.page(kept)), [])
+    equal(seqs(client.page((61, "copy"))), [1, 2, 3])
+    client.delete("/v1/retention/month", expect=200)
+
+
+def test_a_tenant_overrides_only_its_own_rules(_daemon):
+    site, path, forever = Guarded(), "/v1/channels/2/shop-eu-1/retention", {"override_rules": True}
+    roles = {"all": "read,delete", "shop": "delete@2/shop-", "eu": "delete@2/shop-eu-"}
+    tokens = {name: make_token("for-" + name, role, site.file) for name, role in roles.items()}
+
+    def ask(who, method, target, body=None, expect=200):
+        return site.ask(None, method, target, body, expect, token=tokens[who]).json
+
+    with site:
+        ask("shop", "PUT", "/v1/retention/shop", {"channel_type": 2, "channel_prefix": "shop-", "max_age": "7d"})
+        equal(sources(ask("eu", "GET", path)), {"max_age": ("7d", "rule", None)})
+        ask("eu", "PUT", path, forever, expect=403)
+        equal(sources(ask("shop", "PUT", path, forever)), {})
+        ask("eu", "DELETE", path, expect=403)
+
+        # A rule of the operator wins, also if it comes later and has the tenant's own prefix.
+        ask("all", "PUT", "/v1/retention/law", {"channel_type": 2, "channel_prefix": "shop-eu-", "max_age": "365d"})
+        equal(sources(ask("shop", "GET", path)), {"max_age": ("365d", "rule", "law")})
+        ask("shop", "PUT", path, {**forever, "max_age": "366d"}, expect=403)
+        reply = ask("shop", "PUT", path, {**forever, "max_age": "90d"})
+        equal(sources(reply), {"max_age": ("90d", "channel", None)})
+
+        equal(sources(ask("all", "PUT", path, forever)), {})
+        ask("shop", "PUT", path, {"override_rules": False, "max_age": "1d"}, expect=403)
+        ask("shop", "DELETE", path, expect=403)

@@ -390,3 +390,15 @@ def test_largest_message(_daemon):
         check=False,
     )
     check(refused.returncode != 0 and "4MiB" in refused.stderr + refused.stdout, refused)
+
+
+def test_a_plus_in_a_name_must_be_escaped(daemon):
+    """In a query it would become a space, and the message would outlive the erasure of its sender."""
+    client, path = Client(daemon), path_of((1, "plus")) + "/messages"
+    raw_type = {"Content-Type": "application/octet-stream"}
+    check("%2B" in client.post(path + "?from_uid=+15550100", b"x", raw_type, expect=400).json["detail"])
+    client.post(path + "?from_uid=%2B15550100", b"x", raw_type, expect=201)
+    equal([one["from_uid"] for one in client.get(path, expect=200).json["messages"]], ["+15550100"])
+    for target in path + "?from_uid=a+b", "/v1/channels?channel_prefix=+1", "/v1/deletes?channel_type=1&channel_id=+1":
+        client.get(target, expect=400)
+    client.get("/v1/deletes?reason=two+words", expect=200)

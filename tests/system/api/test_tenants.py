@@ -97,6 +97,7 @@ def neighbour_deletes(neighbour, operator):
         room = f"/v1/channels/2/m.{MARK}-{number}"
         neighbour.ask("PUT", f"{room}/messages/1", {"payload": MARK * 2, "expected_version": 1})
         neighbour.ask("POST", f"{room}/deletes", {"seqs": [2], "reason": MARK})
+        neighbour.ask("POST", f"{room}/deletes", {"seqs": [3], "reason": "shared"})
         neighbour.ask("PUT", f"{room}/retention", {"max_messages": 9})
     neighbour.start_job(channel_type=2, channel_prefix="m.", from_uid="ann", reason=MARK)
     neighbour.start_job(channel_type=2, channel_prefix="m+", forget_channels=True)
@@ -129,7 +130,7 @@ def tenant_changes(tenant):
     tenant.ask("DELETE", f"{room}/messages/3")
     tenant.ask("DELETE", f"{room}/messages?start_seq=4&end_seq=4")
     tenant.ask("POST", "/messages/deleteRange", channel | {"start_msg_seq": 5, "end_msg_seq": 5})
-    delete = tenant.ask("POST", f"{room}/deletes", {"seqs": [6], "erase": True})["delete_id"]
+    delete = tenant.ask("POST", f"{room}/deletes", {"seqs": [6], "erase": True, "reason": "shared"})["delete_id"]
     job = tenant.start_job(**OWN, from_uid="ann", erase=True)
     for target in (f"/v1/deletes/{delete}", f"/v1/jobs/{job}"):
         tenant.wait(target, "purged_everywhere")
@@ -145,6 +146,7 @@ def tenant_reads(tenant):
         tenant.read_pages(f"{target}?limit=1")
     for target in ("/v1/channels?", "/v1/channels?include_first_message&", "/v1/deletes?include_automatic&"):
         tenant.read_pages(f"{target}{OWN_QUERY}&limit=1")
+    tenant.read_pages(f"/v1/deletes?{OWN_QUERY}&reason=shared&limit=1")
     for selector in (OWN, OWN | {"from_uid": "bob"}):
         tenant.ask("POST", "/v1/messages:count", selector)
         tenant.ask("POST", "/v1/messages:export", selector)

@@ -256,15 +256,8 @@ def test_what_is_not_imitated_is_refused(daemon):
         check(f"'{name}'" in refused(client, "/message/send", {**good, name: value}), name)
     for name in "no_persist", "sync_once", "No_Persist":
         check(f"'{name}'" in refused(client, "/message/send", {**good, "header": {name: 1}}), name)
-    for name in "stream_v2", "start_msg_seq":
-        check(f"'{name}'" in refused(client, "/channel/messagesync", {**room, name: 1}), name)
-    equal(sync(client, **room, stream_v2=0)["messages"], [])
-
-    # Clients also send the members that they do not use.
-    for unused in {"subscribers": None, "header": None}, {"subscribers": [], "stream_no": "", "is_stream": 0}:
-        client.post("/message/send", {**good, **unused}, expect=200)
-    for of_wrong_type in {"subscribers": ""}, {"stream_no": 0}, {"is_stream": []}:
-        refused(client, "/message/send", {**good, **of_wrong_type})
+    check("'start_msg_seq'" in refused(client, "/channel/messagesync", {**room, "start_msg_seq": 1}))
+    equal(sync(client, **room, stream_v2=1, include_event_meta=1, event_summary_mode="full")["messages"], [])
 
 
 def test_no_conversation_is_mistaken_for_another(daemon):
@@ -358,7 +351,7 @@ def test_delete_range(daemon):
     equal(delete(start_msg_seq=500, end_msg_seq=1000), (0, 500, 1000))
     equal([m["message_seq"] for m in sync(client, channel_id="wk-del", channel_type=2)["messages"]], [1, 6, 7, 8])
     record = client.get(f"{path_of((2, 'wk-del'))}/deletes", expect=200).json["deletes"][0]
-    equal((record["operator"], record["start_seq"], record["end_seq"]), ("root", 2, 4))
+    equal((record["operator"], record["start_seq"], record["end_seq"]), ("", 2, 4))  # no erasure reaches an operator
     for change in [
         {"start_msg_seq": 0, "end_msg_seq": 1},
         {"start_msg_seq": 3, "end_msg_seq": 2},

@@ -84,7 +84,8 @@ class Life:
         self.erase("two-users", "--from-uids", "two-users.txt")
         self.erase("channel", "--channel-type", "2", "--channel-id", "private-dora")
         soon = str(int(time.time() + 3600) * 1000)
-        self.erase("prefix", "eve", "--channel-type", "2", "--channel-prefix", "team-", "--before", soon)
+        period = ["--since", "2020-01-01T00:00:00Z", "--before", soon]
+        self.erase("prefix", "eve", "--channel-type", "2", "--channel-prefix", "team-", *period)
         self.erase("nothing", "Carl")
         self.certify("edit", "PUT", "lobby/messages/8", {"payload": "y", "expected_version": 1})
         self.certify("delete", "POST", "lobby/deletes", {"seqs": [9, 10], "reason": ODD_TEXT})

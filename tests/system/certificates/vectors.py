@@ -151,8 +151,8 @@ def add_true_ones(vectors):
 
 
 def limits_of_prefix(vectors):
-    before = json.loads(vectors.read("prefix.json"))["job"]["before"]
-    return ["--channel-type 2", "--channel-prefix team-", f"--before {before}"]
+    job = json.loads(vectors.read("prefix.json"))["job"]
+    return ["--channel-type 2", "--channel-prefix team-", f"--since {job['since']}", f"--before {job['before']}"]
 
 
 def add_limits(vectors):

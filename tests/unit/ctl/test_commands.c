@@ -260,8 +260,10 @@ START_TEST(test_import)
                             .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "POST /v1/messages:batch HTTP/1.1"));
-    ck_assert_ptr_nonnull(strstr(script.requests, "\"x\",\"import_position\":{\"timestamp\":0,\"count\":1}}\n{"));
-    ck_assert_ptr_nonnull(strstr(script.requests, "\"y\",\"import_position\":{\"timestamp\":0,\"count\":2}}\n"));
+    ck_assert_ptr_nonnull(strstr(
+        script.requests, "\"x\",\"adjust_timestamp\":true,\"import_position\":{\"timestamp\":0,\"count\":1}}\n{"));
+    ck_assert_ptr_nonnull(strstr(
+        script.requests, "\"y\",\"adjust_timestamp\":true,\"import_position\":{\"timestamp\":0,\"count\":2}}\n"));
 
     /* Exported messages without a client_msg_no, and numbers that exceed a double. */
     lines = "{\"channel_type\":2,\"channel_id\":\"a\",\"client_msg_no\":\"\",\"payload\":{\"client_msg_no\":\"\","
@@ -272,7 +274,7 @@ START_TEST(test_import)
     script.requests[0] = '\0';
     ck_assert_int_eq(run_against(&script, WORDS("import", path, "--channel", "2/b")), CTL_OK);
     ck_assert_ptr_nonnull(
-        strstr(script.requests, "\n{\"payload\":{\"client_msg_no\":\"\",\"n\":1e400},\"import_position\""));
+        strstr(script.requests, "\n{\"payload\":{\"client_msg_no\":\"\",\"n\":1e400},\"adjust_timestamp\""));
     ck_assert_ptr_nonnull(strstr(script.requests, "\n{\"message_seq\":7,\"timestamp\":5,\"payload\":1.10}\n"));
 
     script = (struct script){.reply = "{\"status\":201,\"message_seq\":1}\n"

@@ -139,9 +139,9 @@ static void random_small(struct history *history, const struct model *model, con
         ret->kind = COMMAND_SET_RETENTION;
         ret->set_retention = (struct command_set_retention){.channel = channel_of(channel->name)};
         if (rng_below(rng, 3) != 0) {
-            ret->set_retention.max_age_ms = rng_below(rng, 1000);
-            ret->set_retention.max_messages = rng_below(rng, 1000);
-            ret->set_retention.max_bytes = 1;
+            ret->set_retention.limits.own.max_age_ms = rng_below(rng, 1000);
+            ret->set_retention.limits.own.max_messages = rng_below(rng, 1000);
+            ret->set_retention.limits.own.max_bytes = 1;
         }
     }
 }

@@ -154,9 +154,9 @@ static void compare_figures(const struct model_channel *channel, struct rig *rig
     ck_assert_uint_eq(got.last_timestamp_ms, channel->last_timestamp_ms);
     ck_assert_uint_eq(got.delete_version, channel->delete_version);
     ck_assert_uint_eq(got.created_ms, channel->created_ms);
-    ck_assert_uint_eq(got.retention_max_age_ms, channel->retention[0]);
-    ck_assert_uint_eq(got.retention_max_messages, channel->retention[1]);
-    ck_assert_uint_eq(got.retention_max_bytes, channel->retention[2]);
+    ck_assert_uint_eq(got.limits.own.max_age_ms, channel->retention[0]);
+    ck_assert_uint_eq(got.limits.own.max_messages, channel->retention[1]);
+    ck_assert_uint_eq(got.limits.own.max_bytes, channel->retention[2]);
 }
 
 static void compare_singles(const struct model *model, const struct model_channel *channel, struct rig *rig,

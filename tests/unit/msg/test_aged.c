@@ -145,7 +145,7 @@ static void ask_everything(uint64_t deleted_seq)
 
     ask_preview("a delete of all", (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 0});
     ask_preview("a delete that keeps some", (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 5});
-    ask_preview("a delete by time", (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = INT64_MAX});
+    ask_preview("a delete by time", (struct msg_delete_request){.form = MSG_DELETE_BY_TIME, .before_ms = INT64_MAX});
 
     struct msg_reader reader = {.channel = room, .read_seq = 1};
     struct msg_changes_query changes = {slot, HISTORY, &reader, .readers_count = 1, .limit = 10, .newest = true};

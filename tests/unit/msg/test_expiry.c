@@ -406,7 +406,7 @@ static void fill_at_random(struct rig *rig, struct rng *rng, const char *name, u
     }
 
     const struct command limit = {.kind = COMMAND_SET_RETENTION,
-                                  .set_retention = {.channel = channel_of(name), .max_bytes = 12}};
+                                  .set_retention = {.channel = channel_of(name), .limits.own.max_bytes = 12}};
     if (count < 10 && rng_below(rng, 4) == 0)
         rig_run(rig, SLOT, limit);
 }

@@ -1373,7 +1373,7 @@ START_TEST(the_estimate_of_a_delta_counts_a_changed_channel_without_new_messages
     ck_assert_uint_eq(estimate_since(&pair, follower_index(&pair)).delta_rows, 0);
 
     struct command limit = {.kind = COMMAND_SET_RETENTION,
-                            .set_retention = {.channel = channel_of(ROOM), .max_messages = 9}};
+                            .set_retention = {.channel = channel_of(ROOM), .limits.own.max_messages = 9}};
     pair_apply(&pair, room_slot(), &limit, TO_LEADER);
 
     ck_assert_uint_eq(estimate_since(&pair, follower_index(&pair)).delta_rows, 1);

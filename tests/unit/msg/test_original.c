@@ -40,6 +40,12 @@ static struct line foreign(const char *payload, uint64_t time_ms, uint64_t nth)
     return (struct line){payload, .original = {.timestamp_ms = time_ms, .import_position = {time_ms, nth}}};
 }
 
+static struct line adjusted(struct line line)
+{
+    line.original.may_be_raised = true;
+    return line;
+}
+
 static struct line hole(uint64_t start, uint64_t end)
 {
     return (struct line){.original = {.seq = start, .end_seq = end}};
@@ -378,10 +384,15 @@ START_TEST(an_import_adds_only_what_follows_the_position)
     (void)rig_delete(&rig, "room", 2, 2);
     assert_import(&rig, "stored", LINES(live("live")));
 
-    /* The next import overlaps. Its new messages get the time of the live one, but the position has their own. */
-    assert_import(
-        &rig, "known stored stored timestamp_in_future",
-        LINES(last, foreign("c", LATER_MS, SECOND), foreign("d", LATEST_MS, FIRST), foreign("e", FUTURE_MS, FIRST)));
+    /* The next import overlaps. The position does not pass its message that is older than the live one. */
+    assert_import(&rig, "known timestamp_too_early batch_failed",
+                  LINES(last, foreign("c", LATER_MS, SECOND), foreign("now", NOW_MS, FIRST)));
+    ck_assert_uint_eq(room_of(&rig).import_position.count, FIRST);
+
+    /* If it asks for that, its new messages get the time of the live one, but the position has their own. */
+    assert_import(&rig, "known stored stored timestamp_in_future",
+                  LINES(last, adjusted(foreign("c", LATER_MS, SECOND)), adjusted(foreign("d", LATEST_MS, FIRST)),
+                        foreign("e", FUTURE_MS, FIRST)));
     ck_assert_uint_eq(room_of(&rig).import_position.time_ms, LATEST_MS);
     ck_assert_uint_eq(room_of(&rig).last_timestamp_ms, NOW_MS);
 

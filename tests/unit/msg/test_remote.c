@@ -68,10 +68,11 @@ static const struct msg_query queries[] = {
     {.kind = MSG_QUERY_DELETE, .slot = 17, .number = 18},
     {.kind = MSG_QUERY_PREVIEW,
      .preview = {.channel = named,
-                 .form = MSG_DELETE_BEFORE,
+                 .form = MSG_DELETE_BY_TIME,
                  .ranges = ranges,
                  .ranges_count = 3,
                  .keep = 12,
+                 .since_ms = 12,
                  .before_ms = 13,
                  .clamp = true}},
     {.kind = MSG_QUERY_SELECTED,
@@ -163,6 +164,7 @@ static void same_lists(const struct msg_query *got, const struct msg_query *want
         SAME(preview.form);
         same_ranges(got->preview.ranges, got->preview.ranges_count, want->preview.ranges, want->preview.ranges_count);
         SAME(preview.keep);
+        SAME(preview.since_ms);
         SAME(preview.before_ms);
         SAME(preview.clamp);
     } else if (want->kind == MSG_QUERY_DELETES) {
@@ -263,9 +265,10 @@ static const struct msg_channel channels[] = {
      .last_timestamp_ms = 7,
      .delete_version = 8,
      .created_ms = 9,
-     .retention_max_age_ms = 10,
-     .retention_max_messages = 11,
-     .retention_max_bytes = 12,
+     .limits.own.max_age_ms = 10,
+     .limits.own.max_messages = 11,
+     .limits.own.max_bytes = 12,
+     .limits.overrides = REACH_MAX,
      .applied_index = 13},
     {.last_seq = 0},
 };
@@ -387,9 +390,10 @@ static void same_channel(const struct msg_channel *got, const struct msg_channel
     SAME(last_timestamp_ms);
     SAME(delete_version);
     SAME(created_ms);
-    SAME(retention_max_age_ms);
-    SAME(retention_max_messages);
-    SAME(retention_max_bytes);
+    SAME(limits.own.max_age_ms);
+    SAME(limits.own.max_messages);
+    SAME(limits.own.max_bytes);
+    SAME(limits.overrides);
     SAME(applied_index);
 }
 

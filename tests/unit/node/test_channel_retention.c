@@ -18,8 +18,7 @@ static void limit_channel(struct world *world, node_id id, const char *name, uin
 {
     struct command command = {
         .kind = COMMAND_SET_RETENTION,
-        .set_retention = {
-            .channel = test_channel(name), .max_age_ms = age_ms, .max_messages = messages, .max_bytes = bytes}};
+        .set_retention = {.channel = test_channel(name), .limits.own = {age_ms, messages, bytes}}};
     struct test_call call;
     ck_assert_int_eq(test_call_command(world, id, &call, 0, command_encode(&command), 1000), OK);
     test_wait(world, &call, 1000);

@@ -198,7 +198,8 @@ static void draw_forget(struct run *run, uint32_t c)
 
 static void draw_limits(struct run *run, uint32_t c)
 {
-    const struct command_set_retention limits = {run->channels[c], .max_messages = rng_below(&run->rng, 3) * 1000};
+    const struct command_set_retention limits = {run->channels[c],
+                                                 .limits.own.max_messages = rng_below(&run->rng, 3) * 1000};
     (void)past_apply(run->past, slot_of(limits.channel),
                      (struct command){COMMAND_SET_RETENTION, .set_retention = limits});
 }
@@ -575,7 +576,7 @@ static void check_channel(struct run *run, struct expected *want, struct channel
     ck_assert_uint_eq(figures.bytes, bytes);
     ck_assert_uint_eq(figures.deleted_count, model.deleted_count);
     ck_assert_uint_eq(figures.created_ms, model.created_ms);
-    ck_assert_uint_eq(figures.retention_max_messages, model.retention_max_messages);
+    ck_assert_uint_eq(figures.limits.own.max_messages, model.limits.own.max_messages);
     ck_assert(state_has_text(&want->result, slot, channel.id) == state_has_text(&want->decider, slot, channel.id));
 }
 

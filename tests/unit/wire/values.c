@@ -223,6 +223,7 @@ static void gen_delete_job(struct rng *rng, struct arena *arena, struct command_
     ret->erases = gen_bool(rng);
     ret->origin.operator_name = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
     ret->origin.reason = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
+    ret->selection.since_ms = gen_number(rng);
     ret->selection.before_ms = gen_number(rng);
     ret->selection.channel_type.encoded = (uint32_t)rng_below(rng, UINT8_MAX + 2);
     *(gen_bool(rng) ? &ret->selection.channel_prefix : &ret->selection.channel_id) =
@@ -332,9 +333,10 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
     }
     default:
         ret->set_retention.channel = gen_channel(rng, arena);
-        ret->set_retention.max_age_ms = gen_number(rng);
-        ret->set_retention.max_messages = gen_number(rng);
-        ret->set_retention.max_bytes = gen_number(rng);
+        ret->set_retention.limits.own.max_age_ms = gen_number(rng);
+        ret->set_retention.limits.own.max_messages = gen_number(rng);
+        ret->set_retention.limits.own.max_bytes = gen_number(rng);
+        ret->set_retention.limits.overrides = (uint32_t)rng_below(rng, REACH_MAX + 1);
     }
 }
 
@@ -611,7 +613,8 @@ static bool same_delete_job(const struct command_delete_job *a, const struct com
     return a->step == b->step && bytes_is_equal(a->job, b->job) &&
            bytes_is_equal(a->selection.from_uid, b->selection.from_uid) && a->blocks == b->blocks &&
            a->erases == b->erases && bytes_is_equal(a->origin.operator_name, b->origin.operator_name) &&
-           bytes_is_equal(a->origin.reason, b->origin.reason) && a->selection.before_ms == b->selection.before_ms &&
+           bytes_is_equal(a->origin.reason, b->origin.reason) && a->selection.since_ms == b->selection.since_ms &&
+           a->selection.before_ms == b->selection.before_ms &&
            type_filter_get(a->selection.channel_type) == type_filter_get(b->selection.channel_type) &&
            bytes_is_equal(a->selection.channel_id, b->selection.channel_id) &&
            a->selection.forget_channels == b->selection.forget_channels &&
@@ -688,9 +691,10 @@ bool same_command(const struct command *a, const struct command *b)
                (a->forget.users_count == 0 || bytes_is_equal(a->forget.users[0], b->forget.users[0]));
     default:
         return channel_is_equal(a->set_retention.channel, b->set_retention.channel) &&
-               a->set_retention.max_age_ms == b->set_retention.max_age_ms &&
-               a->set_retention.max_messages == b->set_retention.max_messages &&
-               a->set_retention.max_bytes == b->set_retention.max_bytes;
+               a->set_retention.limits.overrides == b->set_retention.limits.overrides &&
+               a->set_retention.limits.own.max_age_ms == b->set_retention.limits.own.max_age_ms &&
+               a->set_retention.limits.own.max_messages == b->set_retention.limits.own.max_messages &&
+               a->set_retention.limits.own.max_bytes == b->set_retention.limits.own.max_bytes;
     }
 }
 

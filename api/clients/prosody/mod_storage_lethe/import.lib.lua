@@ -240,7 +240,14 @@ function Import:message_for(channel, position, key, value, when, with)
         return self:real_jid(nickname, stanza)
     end)
     local sender, payload = Names.sender(author or self.host.name), Items.payload(channel, key, value, when, with)
-    return { from_uid = sender, timestamp = position.timestamp, import_position = position, payload = payload }
+    -- The payload has the item's own time, so nothing is lost if the message gets a later one.
+    return {
+        from_uid = sender,
+        timestamp = position.timestamp,
+        adjust_timestamp = true,
+        import_position = position,
+        payload = payload,
+    }
 end
 
 function Import:copy_archive(channel, owner)
