@@ -23,6 +23,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -257,7 +258,7 @@ static enum err start_node_or_wait(struct running *running, struct node_member *
         log_every(60000, LOG_LEVEL_WARN, "lethed", "the start waits for disk space", "detail=%s",
                   LOG_QUOTED(why->text));
         if (signal_wait(signals, PERIODIC_CHECK_MS) == SIGNAL_STOP)
-            break;
+            return ERR_STOPPING;
         err = start_node(running, members, why);
     }
     return err;
@@ -271,6 +272,8 @@ static int run_daemon(int argc, char **argv, struct config *config)
     struct running running = {.argc = argc, .argv = argv, .config = config};
     struct why why = {0};
 
+    if (getenv(RESTARTED) != NULL)
+        (void)prctl(PR_SET_NAME, "lethed"); /* the kernel has named the process "exe" */
     running.config_view = config_view_new(config, /* next */ NULL);
     setup_log(config);
     for (size_t i = 0; i < config->warnings.count; i++)
@@ -304,6 +307,8 @@ static int run_daemon(int argc, char **argv, struct config *config)
         atomic_store(&is_stopping, true);
         log_info("lethed", "stopping");
         notify_manager(NOTIFY_STOPPING);
+    } else if (err == ERR_STOPPING) { /* while the start has waited for space */
+        err = OK;
     } else {
         log_error("lethed", "cannot start", "code=%s detail=%s", err_slug(err), LOG_QUOTED(why.text));
     }

@@ -134,12 +134,11 @@ bool store_should_retry(struct store *store, struct space_wait *wait, enum err *
 {
     if (*err != ERR_DISK_FULL || on_full_disk.pause == NULL || !on_full_disk.pause(on_full_disk.arg, why->text))
         return false;
-    if (!store->engine->ops->must_reopen(store->engine, &wait->spacious_since_ms))
-        return true;
 
-    (void)why_wrap(why, "the disk has space again, but RocksDB has not resumed after this error");
-    *err = why->err = ERR_REOPEN;
-    return false;
+    enum err wait_err = store->engine->ops->check_wait(store->engine, &wait->spacious_since_ms, why);
+    if (wait_err != OK)
+        *err = wait_err;
+    return wait_err == OK;
 }
 
 static enum err write_to_engine(struct store *store, struct store_batch *batch, bool sync, struct why *why)

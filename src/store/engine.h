@@ -82,9 +82,11 @@ struct engine_ops {
     enum err (*flush)(struct engine *engine, bool wait, struct why *why);
     /* Returns the error with which a write would fail because of an earlier failure, or OK. */
     enum err (*poll)(struct engine *engine, struct why *why);
-    /* Call it regularly while writes fail with ERR_DISK_FULL. Returns true if the disk has space again, but only a new
-     * open can make use of it. *spacious_since_ms is the state of the function, and must be 0 at first. */
-    bool (*must_reopen)(struct engine *engine, uint64_t *spacious_since_ms);
+    /* Call it regularly while writes fail with ERR_DISK_FULL. Returns OK if waiting can still help.
+     * *spacious_since_ms is the state of the function, and must be 0 at first.
+     * Errors: ERR_REOPEN  the disk has space again, but only a new open can make use of it
+     *         any other   the disk now fails for another reason */
+    enum err (*check_wait)(struct engine *engine, uint64_t *spacious_since_ms, struct why *why);
     bool (*take_error)(struct engine *engine, struct why *ret); /* as store_take_error */
     /* Reports a written batch, so that the engine can choose the sizes of its tables. is_copy: see store_batch_put_raw. */
     void (*count_write)(struct engine *engine, uint64_t bytes, bool is_copy);

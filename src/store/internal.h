@@ -51,7 +51,7 @@ struct store {
 
 /* One wait for disk space. Zero it before the first attempt. */
 struct space_wait {
-    uint64_t spacious_since_ms; /* for engine_ops.must_reopen */
+    uint64_t spacious_since_ms; /* for engine_ops.check_wait */
 };
 
 /* Call it after each attempt of a write, with its result in *err and why. If that is ERR_DISK_FULL and this thread

@@ -143,15 +143,17 @@ enum err rocks_check_compactions(struct rocks *rocks, uint64_t errors_before, st
 /* ---- opening again ------------------------------------------------------------------------------ */
 
 /* The free space of a file system says nothing about the quota of a user. */
-static bool can_allocate(const struct rocks *rocks, uint64_t bytes)
+static enum err try_to_allocate(const struct rocks *rocks, uint64_t bytes, struct why *why)
 {
     char *path = store_path_in(rocks->db_dir, "space-test");
-    bool ret = file_reserve(path, bytes, /* why */ NULL) == OK && file_remove_tree(path, /* why */ NULL) == OK;
+    enum err err = file_reserve(path, bytes, why);
+    if (err == OK)
+        err = file_remove_tree(path, why);
     free(path);
-    return ret;
+    return err;
 }
 
-bool rocks_must_reopen(struct engine *engine, uint64_t *spacious_since_ms)
+enum err rocks_check_wait(struct engine *engine, uint64_t *spacious_since_ms, struct why *why)
 {
     /* An open writes the rows in memory to tables. Compactions follow, and one that meets the quota would stop all
      * writes again. */
@@ -161,11 +163,20 @@ bool rocks_must_reopen(struct engine *engine, uint64_t *spacious_since_ms)
         bytes += rocks_compaction_bytes(rocks);
 
     uint64_t now_ms = clock_mono_ms();
-    if (*spacious_since_ms == 0 || !rocks_has_space(rocks, bytes))
+    if (*spacious_since_ms == 0 || rocks_free_bytes(rocks) < bytes)
         *spacious_since_ms = now_ms;
     if (now_ms - *spacious_since_ms < RESUME_MS)
-        return false;
+        return OK;
 
+    /* RocksDB repeats its first error, so only this write shows if the disk has failed meanwhile. */
+    struct why cause;
     *spacious_since_ms = now_ms;
-    return can_allocate(rocks, bytes);
+    enum err err = try_to_allocate(rocks, bytes, &cause);
+    if (err == ERR_DISK_FULL)
+        return OK;
+    if (err != OK)
+        return why_set(why, ERR_DISK_FAILED, "%s", cause.text);
+
+    (void)why_wrap(why, "the disk has space again, but RocksDB has not resumed after this error");
+    return why->err = ERR_REOPEN;
 }

@@ -25,7 +25,7 @@ enum {
 
 /* Returns the free space on the disk of the data directory. If that is unknown, it returns UINT64_MAX, so nothing
  * stops. */
-static uint64_t free_bytes(const struct rocks *rocks)
+uint64_t rocks_free_bytes(const struct rocks *rocks)
 {
     struct file_disk disk;
     bool is_known = file_disk_of(rocks->dir, &disk, NULL) == OK && disk.total_bytes > 0;
@@ -36,7 +36,7 @@ bool rocks_has_space(struct rocks *rocks, uint64_t bytes)
 {
     uint64_t reserve = atomic_load(&rocks->engine.reserve_bytes);
     reserve = MAX(reserve, RESERVE_LEAST_BYTES);
-    return free_bytes(rocks) >= reserve + bytes;
+    return rocks_free_bytes(rocks) >= reserve + bytes;
 }
 
 uint64_t rocks_flush_bytes(struct rocks *rocks)
@@ -46,7 +46,7 @@ uint64_t rocks_flush_bytes(struct rocks *rocks)
 
 bool rocks_has_space_for_flush(struct rocks *rocks)
 {
-    return free_bytes(rocks) >= rocks_flush_bytes(rocks) + FLUSH_SPARE_BYTES;
+    return rocks_free_bytes(rocks) >= rocks_flush_bytes(rocks) + FLUSH_SPARE_BYTES;
 }
 
 /* ---- compactions that RocksDB starts ---------------------------------------------------------- */
@@ -137,7 +137,7 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
                        const char *const *values)
 {
     char *error = NULL;
-    if (free_bytes(rocks) < OPTION_CHANGE_BYTES || atomic_load(&rocks->failure.is_stopped))
+    if (rocks_free_bytes(rocks) < OPTION_CHANGE_BYTES || atomic_load(&rocks->failure.is_stopped))
         return false;
 
     /* The change begins a new MANIFEST. If that fails, RocksDB can take the old one for obsolete although CURRENT still

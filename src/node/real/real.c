@@ -154,7 +154,7 @@ void real_fatal(void *arg, enum err err, const char *text)
         return;
 
     /* Nothing that waits for space has been acknowledged, so a stop may leave it unwritten. */
-    if (err == ERR_DISK_FULL && atomic_load(&real->stop_at_ms) != 0) {
+    if ((err == ERR_DISK_FULL || err == ERR_REOPEN) && atomic_load(&real->stop_at_ms) != 0) {
         log_warn("node", "stopping without the writes that wait for disk space", "detail=%s", LOG_QUOTED(text));
         return;
     }

@@ -57,8 +57,10 @@ def own_restart_waits(node, preload):
     """The variable marks a start that the process has begun by itself."""
     preload.forget()
     preload.fail("space", 1, FOREVER)
-    node.start(wrapper=(*preload.wrapper, "LETHED_RESTARTED=1"))
-    wait_until(lambda: "the start waits for disk space" in node.log_text(1), PATIENCE, "the start waits")
+    for is_stopped in True, False:
+        node.start(wrapper=(*preload.wrapper, "LETHED_RESTARTED=1"))
+        wait_until(lambda: "the start waits for disk space" in node.log_text(1), PATIENCE, "the start waits")
+        expect(not is_stopped or node.stop() == 0, node.log_tail())
     preload.forget()
     node.wait_ready()
 

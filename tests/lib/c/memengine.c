@@ -756,10 +756,10 @@ static enum err memory_poll(struct engine *engine, struct why *why)
     return err == OK ? why_set(why, ERR_DISK_FAILED, "a compaction cannot read") : err;
 }
 
-static bool memory_must_reopen(struct engine *engine, uint64_t *spacious_since_ms)
+static enum err memory_check_wait(struct engine *engine, uint64_t *spacious_since_ms, struct why *why)
 {
-    (void)engine, (void)spacious_since_ms;
-    return false;
+    (void)engine, (void)spacious_since_ms, (void)why;
+    return OK;
 }
 
 static bool memory_take_error(struct engine *engine, struct why *ret)
@@ -920,7 +920,7 @@ static const struct engine_ops memory_ops = {
     .is_backlogged = memory_is_backlogged,
     .stats = memory_stats,
     .poll = memory_poll,
-    .must_reopen = memory_must_reopen,
+    .check_wait = memory_check_wait,
     .take_error = memory_take_error,
     .has_space = memory_has_space,
     .preallocate = memory_preallocate,

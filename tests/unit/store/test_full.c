@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes that meet a full disk. The linker lets these tests choose the errors of RocksDB. */
 #include <string.h>
+#include <sys/stat.h>
 
 #include "fixture.h"
 #include "store/internal.h"
@@ -112,15 +113,29 @@ START_TEST(only_lasting_space_asks_for_a_new_open)
     struct fixture f;
     fixture_open(&f, ON_ROCKS);
     uint64_t since_ms = 0;
-    ck_assert(!rocks_must_reopen(f.store->engine, &since_ms));
+    assert_ok(rocks_check_wait(f.store->engine, &since_ms, &f.why));
 
     fixture_free_bytes = 1 << 20;
     since_ms = clock_mono_ms() - 10000;
-    ck_assert(!rocks_must_reopen(f.store->engine, &since_ms));
+    assert_ok(rocks_check_wait(f.store->engine, &since_ms, &f.why));
     fixture_free_bytes = 0;
-    ck_assert(!rocks_must_reopen(f.store->engine, &since_ms));
+    assert_ok(rocks_check_wait(f.store->engine, &since_ms, &f.why));
     since_ms -= 10000;
-    ck_assert(rocks_must_reopen(f.store->engine, &since_ms));
+    assert_err(rocks_check_wait(f.store->engine, &since_ms, &f.why), ERR_REOPEN);
+
+    /* An open needs no room for a compaction. */
+    fixture_free_bytes = 12 << 20;
+    atomic_store(&f.store->engine->reserve_bytes, 64 << 20);
+    since_ms -= 10000;
+    assert_err(rocks_check_wait(f.store->engine, &since_ms, &f.why), ERR_REOPEN);
+    fixture_free_bytes = 0;
+
+    /* The disk fails for another reason. */
+    char *path = store_path_in(rocks_of(f.store->engine)->db_dir, "space-test");
+    ck_assert_int_eq(mkdir(path, 0700), 0);
+    since_ms -= 10000;
+    assert_err(rocks_check_wait(f.store->engine, &since_ms, &f.why), ERR_DISK_FAILED);
+    free(path);
     fixture_done(&f);
 }
 END_TEST
