@@ -26,7 +26,7 @@ jobs:
           - { command: make test test-all, groups: ui }
           - { command: make year, groups: test test-all }
           # All cluster tests in full, all mutants, more seeds, and running nodes with sanitizers.
-          - { command: make soak, groups: ui go }
+          - { command: make soak, groups: ui go postgresql }
           # Five minutes for each fuzzer.
           - { command: make fuzz SECONDS=300, groups: fuzz }
           - { command: make deb-check LETHE_NO_SKIP=1, groups: test test-all }

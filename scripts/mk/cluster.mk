@@ -70,7 +70,7 @@ soak-random:
 	$(Q)seed=$(if $(CLUSTER_SEED),$(SEED),$$(($$(od -An -N4 -tu4 /dev/urandom)))); \
 	echo "soak: the random tests begin at seed $$seed; to repeat this stage: make soak-random SEED=$$seed"; \
 	TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(RUN_STEPS) mutants \
-	    -- "fuzz-live LIVE_SECONDS=60" generated-check "clients-check FULL=1" kubernetes-check "prosody-check SEED=$$seed FULL=1" \
+	    -- "fuzz-live LIVE_SECONDS=60" generated-check move-check "clients-check FULL=1" kubernetes-check "prosody-check SEED=$$seed FULL=1" \
 	    "prosody-histories SEED=$$seed SEEDS=20" \
 	    "fuzz-api REQUESTS=100000 SEED=$$seed" "$(TSAN) unit T=http" \
 	    -- "nice: sim SEED=$$seed N=4000" "nice: sim-rocks SEED=$$seed N=200" \

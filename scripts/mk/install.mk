@@ -16,7 +16,7 @@ INSTALL_PROGRAMS := lethed lethectl
 INSTALL_OPS := $(filter-out %.md,$(wildcard scripts/ops/*))
 # They keep their folders, so that the links between them work.
 INSTALL_DOCS := LICENSE api/openapi.yaml scripts/ops/README.md $(wildcard *.md api/clients/*/*.md conf/*/*.md) \
-                $(wildcard docs/*.md docs/*/*.md docs/*/*/*.md docs/images/* docs/examples/*.py)
+                $(wildcard docs/*.md docs/*/*.md docs/*/*/*.md docs/images/* docs/examples/*.py docs/examples/*.sh)
 INSTALL_MAN = $(foreach page,$(notdir $(MAN_PAGES)),man/man$(patsubst .%,%,$(suffix $(page)))/$(page))
 INSTALL_SAMPLES := conf/lethe.yaml conf/prometheus/lethe.rules.yml conf/prometheus/prometheus.yml conf/grafana/lethe.json
 

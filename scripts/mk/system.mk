@@ -30,6 +30,10 @@ year: all cluster-tools ## live a year of a cluster with everything on, in about
 recovery-check: all $(BUILD)/tools/hosts.so ## follow the guides for backups, restores and wrong deletes; S3 needs Go (T=name)
 	$(Q)$(RUN_SUITE).system.recovery.run $(T)
 
+.PHONY: move-check
+move-check: all ## move 200,000 messages of a running chat as docs/guides/move.md says; skipped without PostgreSQL
+	$(Q)$(RUN_SUITE).system.move.run
+
 .PHONY: files-check
 files-check: all ## test the sealed files of both clients (T=name)
 	$(Q)$(RUN_SUITE).system.clients.files $(T)
