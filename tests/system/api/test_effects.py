@@ -110,7 +110,7 @@ class Trial:
         return self.client.ask(method, target + "?" * bool(text) + text, body, headers)
 
     def outcome(self, form, place=None, name=None):
-        """Makes the request, with one more parameter. Returns None if it is refused, and else all that it has changed."""
+        """Makes the request with one more parameter. Returns None if it is refused, or else what it has changed."""
         parts = {"query": {}, "body": None, "header": {}}
         parts["query" if self.method == "DELETE" else "body"] = dict(form)
         if place is not None:
