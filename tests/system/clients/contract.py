@@ -32,6 +32,7 @@ OWN_MEMBERS = {
     "delete_range": {"start_seq", "end_seq"},
     "delete_ranges": {"ranges"},
     "delete_before": {"before", "dry_run", "ranges", "clamp"},  # a dry run, and then its ranges
+    "delete_since": {"since", "dry_run", "ranges", "clamp"},
     "clear": {"keep", "dry_run", "ranges", "clamp"},
     "erase": {"erase", "salt", "wait"},
     "start_delete": {"salt"},
@@ -72,6 +73,7 @@ def call_each_method(nodes, call, use):
     equal(use("delete_range", room, 2, 3)["deleted_count"], 2)
     equal(use("delete_ranges", room, [{"start_seq": 3, "end_seq": 4}])["deleted_count"], 1)
     equal(use("delete_before", room, sent["timestamp"] - 1000)["deleted_count"], 0)
+    equal(use("delete_since", room, sent["timestamp"] + 3600000)["deleted_count"], 0)
     equal(use("clear", room)["deleted_count"], 7)
     equal(use("delete_status", delete_id)["delete_id"], delete_id)
     equal(use("deletes", room)[0]["delete_id"], delete_id)

@@ -186,6 +186,10 @@ async def perform(commands, name, arguments, options, take):
         except lethe.LetheError as error:
             members = {name: getattr(error, name, None) for name in ("problem", "retry_key", "job_id")}
             return {"error": [type(error).__name__, error.code], "text": repr(error), **members}
+        except TypeError as error:
+            if "unexpected keyword argument" not in str(error):
+                raise
+            return {"error": ["Invalid", "bad_parameter"], "text": repr(error)}  # as TypeScript refuses the option
 
 
 def main():

@@ -403,6 +403,96 @@ def test_erasure_by_selector(_nodes, call):
     equal(call("count", "$anyone", channel=outside)["message_count"], 1)
 
 
+def fill_by_hour(call, room, user, count):
+    """Sends the payloads 0 to count - 1, an hour apart, and the last one an hour ago. Returns their times."""
+    times = [int(time.time() - 3600 * (count - n)) * 1000 for n in range(count)]
+    call("batch", room, [{"payload": n, "from_uid": user, "timestamp": at} for n, at in enumerate(times)])
+    return times
+
+
+def test_a_delete_between_two_times(nodes, call):
+    room = f"2/between-{call.name}"
+    times = fill_by_hour(call, room, "ann", 6)
+    equal(call("delete_since", room, times[1], dry_run=True)["deleted_count"], 5)
+    for since, options in ((times[1], {"before": None}), (None, {}), (-3600000, {}), (times[1], {"before": times[1]})):
+        equal(call.error("delete_since", room, since, **options), ["Invalid", "bad_parameter"], (since, options))
+    call("delete_since", room, times[1], before=times[3])
+    equal(payloads(call("history", room)), [0, 3, 4, 5])
+
+    def lost_before_a_send(forward):
+        forward()
+        nodes.node(1).insist("POST", f"/v1/channels/{room}/messages", {"payload": "later", "client_msg_no": "1"})
+        return 504, b"", {}
+
+    with proxied(nodes, call) as faults:
+        faults += [intact, lost_before_a_send]  # the first request only counts
+        call("delete_since", room, times[4])
+    equal(payloads(call("history", room)), [0, 3, "later"])
+
+
+def test_the_last_hour_of_a_spammer(_nodes, call):
+    user, room = f"spammer-{call.name}", f"2/spam-{call.name}"
+    times = fill_by_hour(call, room, user, 4)
+    call("send", room, "of Ann", from_uid="ann")
+    equal(call("count", user, since=times[2])["message_count"], 2)
+    equal(payloads(call("export", user, since=times[1], before=times[3])), [1, 2])
+    equal(call.error("start_delete", user, since=None), ["Invalid", "bad_parameter"])
+    for period in ({"since": times[2]}, {"before": times[2]}):  # neither is the erasure of a person
+        equal(call.error("erase", user, **period), ["Invalid", "bad_parameter"])
+
+    job_id = call("start_delete", user, since=times[2], block=True)["job_id"]
+    wait_until(lambda: call("job", job_id)["state"] == "done", 60, "the job")
+    equal(call("job", job_id)["since_timestamp"], times[2])
+    equal(payloads(call("history", room)), [0, 1, "of Ann"])
+    equal(call.error("send", room, "more", from_uid=user), ["Denied", "user_blocked"])
+
+
+def test_a_channel_is_kept_longer_than_its_rule(_nodes, call):
+    name = f"kept-{call.name}"
+    room = f"12/{name}"
+    call("set_rule", name, prefix=room, max_messages=2)
+    of_the_rule = {"value": 2, "source": "rule", "rule": name}
+    equal(call("set_retention", room, max_messages=9)["in_force"]["max_messages"], of_the_rule)
+    equal(call("set_retention", room, override_rules=True)["in_force"]["max_messages"], None)
+    call.fill(room, 5)
+    equal(call.error("set_retention", room, max_messages=9)[0], "Conflict")
+    equal(call("set_retention", room, max_messages=9, override_rules=False, dry_run=True)["message_count"], 3)
+    equal(call("remove_retention", room, dry_run=True)["message_count"], 3)
+    equal((call("retention", room)["override_rules"], len(call("history", room))), (True, 5))
+
+    equal(call("remove_retention", room)["in_force"]["max_messages"], of_the_rule)
+    wait_until(lambda: payloads(call("history", room)) == [4, 5], 60, "the rule applies again")
+    call("remove_rule", name)
+
+
+def test_a_read_of_given_seqs(nodes, call):
+    room = f"2/seqs-{call.name}"
+    call.fill(room, 40)
+    call("delete", room, 7)
+    equal(payloads(call("history", room, seqs=[30, 7, 2, 30, 99])), [2, 30])
+    equal(len(call("history", room, seqs=list(range(1, 1001)))), 39)
+    equal(call("history", room, seqs=[]), [])
+    for options in ({"seqs": None}, {"seqs": ["1,2"]}, {"seqs": [1], "limit": 1}, {"seqs": [1], "newest_first": True}):
+        equal(call.error("history", room, **options), ["Invalid", "bad_parameter"], options)
+
+    with proxied(nodes, call) as faults:
+        faults.append(altered(lambda page: page.update(damaged=[{"start_seq": 1, "end_seq": 1}], messages=[])))
+        equal(call.error("history", room, seqs=[1]), ["Unavailable", "damaged"], "it must not look deleted")
+
+
+def test_a_query_arrives_as_it_was_meant(_nodes, call):
+    rooms = [f"2/query-{call.name}{sign}a" for sign in " +"]
+    for room in rooms:
+        call.fill(room, 1)
+    for room in rooms:
+        equal([one["channel"] for one in call("channels", room)], [room])
+
+    path = f"/v1/channels/{urllib.parse.quote(rooms[0])}/messages/1"
+    check(call("request", "DELETE", path + "?dry_run=true", query={"reason": "a b"})["dry_run"])
+    equal(call.error("request", "DELETE", path + "?reason=case#7", query={"dry_run": True})[0], "Invalid")
+    equal(len(call("history", rooms[0])), 1)
+
+
 def test_a_condition_survives_a_proxy(nodes, call):
     room = f"2/etag-{call.name}"
     call.fill(room, 1)

@@ -88,6 +88,7 @@ class Client:
     delete_range = blocking(AsyncClient.delete_range)
     delete_ranges = blocking(AsyncClient.delete_ranges)
     delete_before = blocking(AsyncClient.delete_before)
+    delete_since = blocking(AsyncClient.delete_since)
     clear = blocking(AsyncClient.clear)
     delete_status = blocking(AsyncClient.delete_status)
     certificate = blocking(AsyncClient.certificate)

@@ -25,6 +25,7 @@ from .parameters import (
     seconds,
     segment,
     selector_of,
+    time_members,
     time_of,
     whole,
     with_name,
@@ -34,6 +35,7 @@ from .shapes import (
     AddressedMessage,
     Cache,
     Channel,
+    ChannelRetention,
     Consumer,
     Counts,
     Deleted,
@@ -47,14 +49,13 @@ from .shapes import (
     Message,
     NewMessage,
     Payload,
-    Retention,
     Rule,
     Sent,
     SeqRange,
     StartedJob,
     Store,
 )
-from .streams import AsyncStream, Export, Pages, Reversed, Source
+from .streams import AsyncStream, Export, ListedMessages, Pages, Reversed, Source
 from .sync import Sync, Watch, load_older
 from .tail import Tail
 from .transport import SCAN_TIME, Attempts, Request, Transport, Write
@@ -204,6 +205,7 @@ class AsyncClient:
         self,
         channel: str,
         *,
+        seqs: Iterable[int] | Unset = ...,
         after_seq: int | None = None,
         before_seq: int | None = None,
         since: Time | None = None,
@@ -215,12 +217,20 @@ class AsyncClient:
 
         As over HTTP, `limit` selects the newest messages, or with `after_seq` or `since` the oldest. With
         `newest_first` it always selects the newest.
+
+        seqs: in place of all other options, up to 1,000 seqs. It yields those of their messages that exist.
         """
+        path = path_of(channel) + "/messages"
+        if not isinstance(seqs, Unset):
+            is_alone = not newest_first and {after_seq, before_seq, since, until, limit} == {None}
+            require(is_alone, "give 'seqs' without other options")
+            return self._stream(ListedMessages(self._net, path, seqs))
+
         has_lower_bound = after_seq is not None or since is not None
         from_the_end = newest_first or (limit is not None and not has_lower_bound)
         start: Members = {"after_seq": after_seq, "before_seq": before_seq, "order": "desc" if from_the_end else "asc"}
         start |= period_members(since, until)
-        pages = Pages(self._net, path_of(channel) + "/messages", "messages", message_of, limit, start=start)
+        pages = Pages(self._net, path, "messages", message_of, limit, start=start)
         return self._stream(Reversed(pages) if from_the_end and not newest_first else pages)
 
     async def channel(self, channel: str) -> Channel:
@@ -399,6 +409,25 @@ class AsyncClient:
         options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
         return await writes.delete(self._net, channel, {"before": time_of("before", before)}, options, if_match)
 
+    async def delete_since(
+        self,
+        channel: str,
+        since: Time,
+        *,
+        before: Time | Unset = ...,
+        erase: bool = False,
+        reason: str | None = None,
+        operator: str | None = None,
+        dry_run: bool = False,
+        if_match: str | None = None,
+    ) -> Deleted:
+        """Deletes the messages from a time on, up to now or to just `before` another. The options are as in delete.
+
+        Later messages stay, also if the request has to be repeated.
+        """
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
+        return await writes.delete(self._net, channel, time_members(since, before), options, if_match)
+
     async def clear(
         self,
         channel: str,
@@ -463,17 +492,19 @@ class AsyncClient:
         *,
         channel: str | Unset = ...,
         prefix: str | Unset = ...,
+        since: Time | Unset = ...,
         before: Time | Unset = ...,
         all: bool = False,
     ) -> Counts:
-        """Counts the messages that meet all given conditions. They are what `erase` would delete.
+        """Counts the messages that meet all given conditions. They are what `start_delete` would delete.
 
         from_uid: one user, or a set of up to 1,000. A list is refused, because it can be the JSON of a request.
         channel, prefix: a token for a prefix must give one of them.
+        since, before: the messages from the first time on, and from before the second.
         all: every message of the cluster. It must be True if there is no condition, and only then.
         A condition that is None is refused, so that a missing value cannot select more than was meant.
         """
-        selector = selector_of(from_uid, channel, prefix, before, all)
+        selector = selector_of(from_uid, channel, prefix, since, before, all)
         request = Request("POST", "/v1/messages:count", selector, expect="message_count", silence=SCAN_TIME)
         counts: Counts = await self._net.read(request)
         return counts
@@ -484,11 +515,12 @@ class AsyncClient:
         *,
         channel: str | Unset = ...,
         prefix: str | Unset = ...,
+        since: Time | Unset = ...,
         before: Time | Unset = ...,
         all: bool = False,
     ) -> AsyncStream[ExportedMessage]:
         """Yields the messages that `count` would count, each once. Those of one channel are in order."""
-        return self._stream(Export(self._net, selector_of(from_uid, channel, prefix, before, all)))
+        return self._stream(Export(self._net, selector_of(from_uid, channel, prefix, since, before, all)))
 
     async def erase(
         self,
@@ -496,7 +528,6 @@ class AsyncClient:
         *,
         channel: str | Unset = ...,
         prefix: str | Unset = ...,
-        before: Time | Unset = ...,
         all: bool = False,
         block: bool = False,
         forget_channels: bool = False,
@@ -506,13 +537,16 @@ class AsyncClient:
     ) -> Erasure:
         """Removes the messages that `count` would count from every file of every node, and returns the certificate.
 
+        It takes no times, so that it never returns after it has spared some messages of a user. For a period, use
+        `start_delete` with `erase`.
+
         block: refuses later messages of the user.
         forget_channels: also removes the selected channels that are then empty, with their names.
 
         Raises OutcomeUnknown after `wait` seconds, for example while a node is down; the erasure continues. Raises Held
         if a legal hold keeps some messages, and Incomplete if the job is cancelled.
         """
-        body = selector_of(from_uid, channel, prefix, before, all)
+        body = selector_of(from_uid, channel, prefix, ..., ..., all)
         body |= {"block": block, "forget_channels": forget_channels, "reason": reason, "operator": operator}
         return await writes.erase(self._net, body, seconds("wait", wait))
 
@@ -522,6 +556,7 @@ class AsyncClient:
         *,
         channel: str | Unset = ...,
         prefix: str | Unset = ...,
+        since: Time | Unset = ...,
         before: Time | Unset = ...,
         all: bool = False,
         erase: bool = False,
@@ -531,7 +566,7 @@ class AsyncClient:
         operator: str | None = None,
     ) -> StartedJob:
         """Starts a job that deletes the messages that `count` would count, and does not wait for it."""
-        body = selector_of(from_uid, channel, prefix, before, all) | {"erase": erase}
+        body = selector_of(from_uid, channel, prefix, since, before, all) | {"erase": erase}
         body |= {"block": block, "forget_channels": forget_channels, "reason": reason, "operator": operator}
         return await writes.start_job(self._net, body)
 
@@ -568,9 +603,9 @@ class AsyncClient:
 
     # Retention
 
-    async def retention(self, channel: str) -> Retention:
-        """Returns the channel's own limits. Rules can set lower ones."""
-        limits: Retention = await self._net.read(Request("GET", path_of(channel) + "/retention", expect="max_age"))
+    async def retention(self, channel: str) -> ChannelRetention:
+        """Returns the channel's own limits, and those `in_force` with the source of each."""
+        limits: ChannelRetention = await self._net.read(Request("GET", path_of(channel) + "/retention", expect="max_age"))
         return limits
 
     async def set_retention(
@@ -580,16 +615,26 @@ class AsyncClient:
         max_age: Duration | None = None,
         max_messages: int | None = None,
         max_bytes: int | None = None,
+        override_rules: bool | None = None,
         dry_run: bool = False,
-    ) -> Retention:
-        """Replaces all limits of a channel. The oldest messages above a limit are deleted within seconds."""
-        body = {"max_age": duration_of(max_age), "max_messages": max_messages, "max_bytes": max_bytes}
-        request = Request("PUT", path_of(channel) + "/retention", given(body | {"dry_run": dry_run}), expect="max_age")
-        limits: Retention = await (self._net.read(request) if dry_run else self._net.write(request))
+    ) -> ChannelRetention:
+        """Replaces all limits of a channel. The oldest messages above a limit are deleted within seconds.
+
+        override_rules: True: no rule applies to the channel, so without a limit it is kept for ever. If the channel
+            overrides the rules now, the call must give True or False, and otherwise raises Conflict.
+        """
+        body: Members = {"max_age": duration_of(max_age), "max_messages": max_messages, "max_bytes": max_bytes}
+        body |= {"override_rules": override_rules, "dry_run": dry_run}
+        request = Request("PUT", path_of(channel) + "/retention", given(body), expect="max_age")
+        limits: ChannelRetention = await (self._net.read(request) if dry_run else self._net.write(request))
         return limits
 
-    async def remove_retention(self, channel: str) -> None:
-        await self._net.write(Request("DELETE", path_of(channel) + "/retention", expect="max_age"))
+    async def remove_retention(self, channel: str, *, dry_run: bool = False) -> ChannelRetention:
+        """Removes the channel's own limits, so that the rules apply. dry_run: counts what they would delete now."""
+        query = {"dry_run": dry_run or None}
+        request = Request("DELETE", path_of(channel) + "/retention", query=query, expect="max_age")
+        limits: ChannelRetention = await (self._net.read(request) if dry_run else self._net.write(request))
+        return limits
 
     async def rules(self) -> list[Rule]:
         return list((await self._net.read(Request("GET", "/v1/retention", expect="rules")))["rules"])
@@ -642,7 +687,7 @@ class AsyncClient:
             GET, HEAD and PUT are; the others then raise OutcomeUnknown.
         wait: seconds for which the node may be silent, in addition to the timeout.
         """
-        require(path.startswith("/"), "'path' must begin with '/'")
+        require(path.startswith("/") and "#" not in path, "'path' must begin with '/', and have no '#'")
         method = method.upper()
         request = Request(method, path, body, query or {}, headers or {}, silence=seconds("wait", wait))
         if method in ("GET", "HEAD"):

@@ -61,7 +61,8 @@ class OutcomeUnknown(LetheError):
     """The write may have been applied. To finish it:
 
     - send, batch, send_many: repeat the call with `retry_key` as its `client_msg_no`.
-    - clear, delete_before, clamp: pass `problem["ranges"]` to delete_ranges. A repetition could select later messages.
+    - clear, delete_before, delete_since, clamp: pass `problem["ranges"]` to delete_ranges. A repetition could select
+      later messages.
     - erase: if `job_id` is set, the job continues. Keep `salt`, and ask job_certificate.
     - request: repeat the call only if the route is idempotent.
     - Otherwise, repeat the call.

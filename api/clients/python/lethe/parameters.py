@@ -20,6 +20,7 @@ TEXT = r"[^\x00-\x1f\x7f\ud800-\udfff]*"
 CHANNEL = re.compile(rf"(0|[1-9][0-9]{{0,2}})/({TEXT})")
 MAX_ID_BYTES = 255
 NOT_IN_PATHS = ("", ".", "..")
+HALF_CHARACTER = "a parameter must not have half of a character (a lone surrogate)"
 BAD_CHANNEL = (
     "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has 1 to 255 bytes, has no control "
     "character, and is not '.' or '..'"
@@ -106,6 +107,26 @@ def period_members(since: Time | None, until: Time | None) -> Members:
     return {name: time_of(name, value) for name, value in times.items() if value is not None}
 
 
+def time_members(since: Time | Unset, before: Time | Unset) -> Members:
+    """The times of a delete. None is refused, because a missing end would delete more."""
+    times = {"since": since, "before": before}
+    return {name: time_of(name, value) for name, value in times.items() if not isinstance(value, Unset)}
+
+
+def query_text(query: Mapping[str, object]) -> str:
+    """httpx would write a space as '+', which a node refuses in a name."""
+
+    def text_of(value: object) -> str:
+        if isinstance(value, (list, tuple)):
+            return ",".join(map(text_of, value))
+        if isinstance(value, bool):
+            return "true" if value else "false"
+        return value if isinstance(value, str) else str(value)
+
+    require(not re.search(r"[\ud800-\udfff]", text_of([*query, *query.values()])), HALF_CHARACTER)
+    return "&".join(f"{quote(name, safe='')}={quote(text_of(value), safe='')}" for name, value in query.items())
+
+
 def duration_of(value: Duration | None) -> str | None:
     if isinstance(value, datetime.timedelta):
         value = value.total_seconds()
@@ -118,6 +139,7 @@ def selector_of(
     from_uid: Users | Unset,
     channel: str | Unset,
     prefix: str | Unset,
+    since: Time | Unset,
     before: Time | Unset,
     everything: bool,
 ) -> Members:
@@ -134,7 +156,6 @@ def selector_of(
         selector |= channel_members(channel)
     if not isinstance(prefix, Unset):
         selector |= prefix_members(prefix)
-    if not isinstance(before, Unset):
-        selector["before"] = time_of("before", before)
-    require(selector, "give 'from_uid', 'channel', 'prefix' or 'before', or all=True")
+    selector |= time_members(since, before)
+    require(selector, "give 'from_uid', 'channel', 'prefix', 'since' or 'before', or all=True")
     return selector

@@ -113,6 +113,32 @@ class ImportPosition(TypedDict):
     count: int
 
 
+class Retention(TypedDict):
+    max_age: str | None  # a duration, such as "30d"
+    max_messages: int | None
+    max_bytes: int | None
+    message_count: NotRequired[int]  # what a dry run would delete
+
+
+class Limit(TypedDict):
+    value: str | int
+    source: Literal["channel", "rule"]
+    rule: NotRequired[str]  # its name
+
+
+class LimitsInForce(TypedDict):
+    max_age: Limit | None
+    max_messages: Limit | None
+    max_bytes: Limit | None
+    max_idle: Limit | None
+
+
+class ChannelRetention(Retention):
+    override_rules: bool  # only the channel's own limits apply
+    in_force: LimitsInForce
+    held: NotRequired[bool]  # whether a legal hold suspends the limits; not in lists
+
+
 class Channel(TypedDict):
     channel: str
     first_seq: int
@@ -124,6 +150,7 @@ class Channel(TypedDict):
     import_position: NotRequired[ImportPosition]  # if messages were imported into it
     etag: NotRequired[str]  # for `if_match`; not in lists
     first_message: NotRequired[Message]  # with `include_first_message`
+    retention: NotRequired[ChannelRetention]  # only in lists
 
 
 class Counts(TypedDict):
@@ -146,18 +173,13 @@ class Job(TypedDict):
     kind: str
     state: Literal["queued", "running", "done", "failed", "cancelled", "held"]
     progress: float  # 0 to 1
+    since_timestamp: NotRequired[int]  # with one of these, the job spares the messages of other times
+    before_timestamp: NotRequired[int]
     message_count: NotRequired[int]  # deleted so far
     held_message_count: NotRequired[int]
     purged_everywhere: NotRequired[bool]
     confirmed_everywhere: NotRequired[bool | None]
     detail: NotRequired[str]
-
-
-class Retention(TypedDict):
-    max_age: str | None  # a duration, such as "30d"
-    max_messages: int | None
-    max_bytes: int | None
-    message_count: NotRequired[int]  # what a dry run would delete
 
 
 class Rule(Retention):

@@ -5,13 +5,13 @@ A stream holds no connection between two items, so one that is abandoned leaks n
 a complete reply, so the iteration can continue after an error or a cancel.
 """
 import collections
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Generic, Self, TypeVar
 
-from .errors import Unavailable, problem_of
+from .errors import Unavailable, problem_of, require
 from .parameters import Members, name_of, whole
 from .payloads import Json, message_of
-from .shapes import ExportedMessage
+from .shapes import ExportedMessage, Message
 from .transport import SCAN_TIME, Request, Transport
 from .waiting import Stop, Stopped, finish
 
@@ -128,9 +128,11 @@ class Pages(Source[T]):
         self.damaged: list[Json] = []
         self.is_done = limit == 0
 
+    def query(self) -> Members:
+        return {**self.filters, **self.place, "limit": min(self.size, self.left or self.size)}
+
     async def read(self, stop: Stop | None) -> list[T]:
-        query: Members = {**self.filters, **self.place, "limit": min(self.size, self.left or self.size)}
-        page = await self.net.read(Request("GET", self.path, query=query, expect=self.member), stop)
+        page = await self.net.read(Request("GET", self.path, query=self.query(), expect=self.member), stop)
         if page.get("unknown"):
             raise Unavailable(problem_of("no_leader", f"the list is incomplete: {page['unknown']}"))
         items = page[self.member]
@@ -146,6 +148,20 @@ class Pages(Source[T]):
         if self.is_done and self.damaged:
             self.error = Unavailable(problem_of("damaged", f"damaged messages: {self.damaged}"))
         return [self.convert(item) for item in items]
+
+
+class ListedMessages(Pages[Message]):
+    """The messages with given seqs. Such a read takes no limit."""
+
+    def __init__(self, net: Transport, path: str, seqs: Iterable[int]) -> None:
+        require(isinstance(seqs, Iterable), "'seqs' must be a list")
+        wanted = sorted({whole("seq", seq, 1) for seq in seqs})
+        require(len(wanted) <= MAX_PAGE, f"'seqs' must have at most {MAX_PAGE} numbers")
+        super().__init__(net, path, "messages", message_of, None, {"seqs": wanted})
+        self.is_done = not wanted
+
+    def query(self) -> Members:
+        return {**self.filters, **self.place}
 
 
 class Reversed(Source[T]):

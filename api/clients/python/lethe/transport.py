@@ -15,7 +15,7 @@ import httpx
 from .connections import Exchange, HttpClient, Pool
 from .errors import Invalid, LetheError, OutcomeUnknown, Problem, Unavailable, error_of, problem_of, require
 from .leaders import CHANNEL_PATH, Answer, Inquiry, Leaders, Watch, digits_in
-from .parameters import given, seconds
+from .parameters import given, query_text, seconds
 from .payloads import Json, from_json, to_json
 from .waiting import Pending, Stop
 
@@ -301,10 +301,12 @@ class Transport:
         query = given(request.query)
         if request.wait > 0:
             query["wait"] = f"{math.ceil(request.wait * 1000)}ms"
+        url = server + request.path
+        if query:
+            url += ("&" if "?" in request.path else "?") + query_text(query)
         return {
             "method": request.method,
-            "url": server + request.path,
-            "params": query or None,
+            "url": url,
             "headers": headers,
             "content": content,
             "timeout": httpx.Timeout(self.timeout, read=self.timeout + max(request.wait, 0) + request.silence),

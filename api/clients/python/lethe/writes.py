@@ -102,7 +102,7 @@ async def delete(net: Transport, channel: str, selection: Members, options: Memb
     deleted: Deleted
     if options["dry_run"]:
         deleted = await net.read(request)
-    elif not any(selection.get(name) is not None for name in ("keep", "before", "clamp")):
+    elif not any(selection.get(name) is not None for name in ("keep", "since", "before", "clamp")):
         deleted = await net.write(request, write)
     else:
         request.body = given(selection | options | {"dry_run": True})

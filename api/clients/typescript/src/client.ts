@@ -13,11 +13,13 @@ import type {
   ClientOptions,
   DeleteOptions,
   DeletesOptions,
+  DryRunOptions,
   EditOptions,
   EraseOptions,
   FeedOptions,
   HistoryOptions,
   JobsOptions,
+  LimitOptions,
   ListOptions,
   LoadOlderOptions,
   NewMessage,
@@ -28,6 +30,7 @@ import type {
   Selector,
   SendManyOptions,
   SendOptions,
+  SinceOptions,
   StartDeleteOptions,
   StateOptions,
   SyncOptions,
@@ -38,6 +41,7 @@ import type {
 } from "./options.js";
 import {
   type Members,
+  PLACE,
   SELECTOR,
   durationOf,
   filterMembers,
@@ -47,7 +51,7 @@ import {
   pathOf,
   segment,
   selectorMembers,
-  timeOf,
+  timeMembers,
   whole,
   withName,
 } from "./parameters.js";
@@ -55,6 +59,7 @@ import { type Json, messageOf, payloadMembers } from "./payloads.js";
 import { Poller } from "./poller.js";
 import type {
   Channel,
+  ChannelRetention,
   Consumer,
   CopyCache,
   Counts,
@@ -66,7 +71,6 @@ import type {
   ExportedMessage,
   Job,
   Message,
-  Retention,
   Rule,
   Sent,
   SeqRange,
@@ -75,7 +79,7 @@ import type {
   Stream,
   TailEvent,
 } from "./shapes.js";
-import { Export, Pages, Reversed, streamOf } from "./streams.js";
+import { Export, ListedMessages, Pages, Reversed, streamOf } from "./streams.js";
 import { Sync, Watch } from "./sync.js";
 import { Tail } from "./tail.js";
 import { type Call, SCAN_TIME, Transport } from "./transport.js";
@@ -84,10 +88,10 @@ import * as writes from "./writes.js";
 const MESSAGE = ["fromUid", "clientMsgNo", "ttl", "timestamp"] as const;
 const BATCH = ["clientMsgNo", "ifMatch", "unlessEmpty"] as const;
 const DELETE = ["erase", "reason", "operator", "dryRun", "ifMatch"] as const;
-const JOB = [...SELECTOR, "block", "forgetChannels", "reason", "operator"] as const;
+const JOB = ["block", "forgetChannels", "reason", "operator"] as const;
 const RETENTION = ["maxAge", "maxMessages", "maxBytes", "dryRun"] as const;
 
-function retentionMembers({ maxAge, maxMessages, maxBytes, dryRun }: RetentionOptions): Members {
+function retentionMembers({ maxAge, maxMessages, maxBytes, dryRun }: LimitOptions): Members {
   return { max_age: durationOf(maxAge), max_messages: maxMessages, max_bytes: maxBytes, dry_run: dryRun };
 }
 
@@ -187,13 +191,18 @@ export class Client {
    * always selects the newest.
    */
   history(channel: string, options: HistoryOptions = {}): Stream<Message> {
-    only(options, ["afterSeq", "beforeSeq", "since", "until", "newestFirst", "limit"]);
+    const path = pathOf(channel) + "/messages";
+    only(options, ["seqs", "afterSeq", "beforeSeq", "since", "until", "newestFirst", "limit"]);
+    if ("seqs" in options) {
+      only(options, ["seqs"]);
+      return streamOf(new ListedMessages(this.net(), path, options.seqs), options.signal);
+    }
+
     const { afterSeq, beforeSeq, since, newestFirst, limit, signal } = options;
     const hasLowerBound = (afterSeq ?? since) !== undefined;
     const fromTheEnd = newestFirst || (limit !== undefined && !hasLowerBound);
     const order = fromTheEnd ? "desc" : "asc";
     const start = { after_seq: afterSeq, before_seq: beforeSeq, ...periodMembers(options), order };
-    const path = pathOf(channel) + "/messages";
     const pages = new Pages<Message>(this.net(), { path, member: "messages", convert: messageOf, limit, start });
     return streamOf(fromTheEnd && !newestFirst ? new Reversed(pages) : pages, signal);
   }
@@ -315,7 +324,13 @@ export class Client {
   /** Deletes the messages from before a time. */
   async deleteBefore(channel: string, before: Time, options: DeleteOptions = {}): Promise<Deleted> {
     only(options, DELETE);
-    return writes.deleteIn(this.net(), channel, { before: String(timeOf("before", before)) }, options);
+    return writes.deleteIn(this.net(), channel, timeMembers({ before }), options);
+  }
+
+  /** Deletes the messages from a time on. Later messages stay, also if the request has to be repeated. */
+  async deleteSince(channel: string, since: Time, options: SinceOptions = {}): Promise<Deleted> {
+    only(options, [...DELETE, "before"]);
+    return writes.deleteIn(this.net(), channel, timeMembers({ ...options, since }), options);
   }
 
   /** Deletes the messages that the channel has now. Later messages stay, also if the request has to be repeated. */
@@ -360,7 +375,7 @@ export class Client {
   // Many channels. These methods take Users and a Selector:
   // count("ann"), count(new Set(["ann", "bob"]), { prefix: "2/" }), count(ANY_USER, { prefix: "2/", before: date }).
 
-  /** Counts the selected messages. They are what `erase` would delete. */
+  /** Counts the selected messages. They are what `startDelete` would delete. */
   async count(users: Users, selector: Selector = {}): Promise<Counts> {
     only(selector, SELECTOR);
     return this.net().read({
@@ -382,17 +397,20 @@ export class Client {
   /**
    * Removes the selected messages from every file of every node, and returns the certificate.
    *
+   * It takes no times, so that it never returns after it has spared some messages of a user. For a period, use
+   * `startDelete` with `erase`.
+   *
    * Throws OutcomeUnknown after `wait`, for example while a node is down; the erasure continues. Throws Held if a legal
    * hold keeps some messages, and Incomplete if the job is cancelled.
    */
   async erase(users: Users, options: EraseOptions = {}): Promise<Erasure> {
-    only(options, [...JOB, "wait"]);
+    only(options, [...PLACE, ...JOB, "wait"]);
     return writes.erase(this.net(), users, options, milliseconds("wait", options.wait ?? 300_000));
   }
 
   /** Starts a job that deletes the selected messages, and does not wait for it. */
   async startDelete(users: Users, options: StartDeleteOptions = {}): Promise<StartedJob> {
-    only(options, [...JOB, "erase"]);
+    only(options, [...SELECTOR, ...JOB, "erase"]);
     return writes.startJob(this.net(), users, options, options.erase);
   }
 
@@ -436,24 +454,27 @@ export class Client {
 
   // Retention
 
-  /** Returns the channel's own limits. Rules can set lower ones. */
-  async retention(channel: string, options: CallOptions = {}): Promise<Retention> {
+  /** Returns the channel's own limits, and those `in_force` with the source of each. */
+  async retention(channel: string, options: CallOptions = {}): Promise<ChannelRetention> {
     return this.get(pathOf(channel) + "/retention", "max_age", options);
   }
 
   /** Replaces all limits of a channel. The oldest messages above a limit are deleted within seconds. */
-  async setRetention(channel: string, options: RetentionOptions): Promise<Retention> {
-    only(options, RETENTION);
+  async setRetention(channel: string, options: RetentionOptions): Promise<ChannelRetention> {
+    only(options, [...RETENTION, "overrideRules"]);
     const path = pathOf(channel) + "/retention";
-    const body = retentionMembers(options);
+    const body = { ...retentionMembers(options), override_rules: options.overrideRules };
     const call: Call = { method: "PUT", path, body, expect: "max_age", signal: options.signal };
     return options.dryRun ? this.net().read(call) : this.net().write(call);
   }
 
-  async removeRetention(channel: string, options: CallOptions = {}): Promise<void> {
-    only(options, []);
+  /** Removes the channel's own limits, so that the rules apply. */
+  async removeRetention(channel: string, options: DryRunOptions = {}): Promise<ChannelRetention> {
+    only(options, ["dryRun"]);
     const path = pathOf(channel) + "/retention";
-    await this.net().write({ method: "DELETE", path, expect: "max_age", signal: options.signal });
+    const query = { dry_run: options.dryRun || undefined };
+    const call: Call = { method: "DELETE", path, query, expect: "max_age", signal: options.signal };
+    return options.dryRun ? this.net().read(call) : this.net().write(call);
   }
 
   async rules(options: CallOptions = {}): Promise<Rule[]> {
@@ -487,7 +508,7 @@ export class Client {
    */
   async request<T = unknown>(method: string, path: string, options: RequestOptions = {}): Promise<T> {
     only(options, ["body", "query", "headers", "repeatable", "wait"]);
-    demand(path.startsWith("/"), "'path' must begin with '/'");
+    demand(path.startsWith("/") && !path.includes("#"), "'path' must begin with '/', and have no '#'");
     const { body, query, headers, signal } = options;
     const silence = milliseconds("wait", options.wait ?? 0);
     const call: Call = { method: method.toUpperCase(), path, body, query, headers, silence, signal };

@@ -87,6 +87,11 @@ export interface RangeOptions extends DeleteOptions {
   clamp?: boolean;
 }
 
+export interface SinceOptions extends DeleteOptions {
+  /** The messages from this time on stay. If it is present but undefined, it is refused. */
+  before?: Time;
+}
+
 export interface ClearOptions extends DeleteOptions {
   /** This many of the newest messages stay. Default: 0. If it is present but undefined, it is refused. */
   keep?: number;
@@ -98,6 +103,8 @@ export interface ListOptions extends CallOptions {
 }
 
 export interface HistoryOptions extends ListOptions {
+  /** In place of all other options, up to 1,000 seqs. Those of their messages that exist are returned. */
+  seqs?: Iterable<number>;
   afterSeq?: number;
   beforeSeq?: number;
   since?: Time;
@@ -188,6 +195,8 @@ export type Users = string | ReadonlySet<string> | typeof ANY_USER;
 export interface Selector extends CallOptions {
   channel?: string;
   prefix?: string;
+  /** The messages from this time on. */
+  since?: Time;
   before?: Time;
   /** Every message of the cluster. It must be true for ANY_USER without a condition, and only then. */
   all?: boolean;
@@ -205,20 +214,31 @@ export interface StartDeleteOptions extends JobOptions {
   erase?: boolean;
 }
 
-export interface EraseOptions extends JobOptions {
+export interface EraseOptions extends Omit<JobOptions, "since" | "before"> {
   /** The call throws OutcomeUnknown after this time, and the erasure continues. Default: 300,000. */
   wait?: number;
 }
 
-export interface RetentionOptions extends CallOptions {
-  maxAge?: Duration;
-  maxMessages?: number;
-  maxBytes?: number;
-  /** Counts the messages that would be deleted now, and sets nothing. */
+export interface DryRunOptions extends CallOptions {
+  /** Counts the messages that would be deleted now, and changes nothing. */
   dryRun?: boolean;
 }
 
-export interface RuleOptions extends RetentionOptions {
+export interface LimitOptions extends DryRunOptions {
+  maxAge?: Duration;
+  maxMessages?: number;
+  maxBytes?: number;
+}
+
+export interface RetentionOptions extends LimitOptions {
+  /**
+   * true: no rule applies to the channel, so without a limit it is kept for ever. If the channel overrides the rules
+   * now, the call must give true or false, and otherwise throws Conflict.
+   */
+  overrideRules?: boolean;
+}
+
+export interface RuleOptions extends LimitOptions {
   prefix?: string;
   /** The rule is for all channels. */
   all?: boolean;

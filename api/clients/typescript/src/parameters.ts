@@ -13,7 +13,8 @@ const BAD_CHANNEL =
   "a channel is TYPE/ID, such as 2/room-1: TYPE is 0 to 255, and ID has 1 to 255 bytes, has no control " +
   "character, and is not '.' or '..'";
 
-export const SELECTOR = ["channel", "prefix", "before", "all"] as const;
+export const PLACE = ["channel", "prefix", "all"] as const;
+export const SELECTOR = [...PLACE, "since", "before"] as const;
 
 /** Refuses unknown options. A misspelt `dryRun` would otherwise delete. */
 export function only<T extends object>(options: T, names: readonly (keyof T & string)[]): void {
@@ -89,12 +90,18 @@ export function milliseconds(name: string, value: number, lowest = 0): number {
 /** A relative time is not allowed, because it would move between two attempts. */
 export function timeOf(name: string, value: Time | undefined): number {
   const time = kindOf(value) === "Date" ? Number(value) : value;
-  demand(Number.isSafeInteger(time), `'${name}' must be a Date, or milliseconds since 1970`);
+  demand(Number.isSafeInteger(time) && (time as number) >= 0, `'${name}' must be a Date, or milliseconds since 1970`);
   return time as number;
 }
 
 export function optionalTime(name: string, value: Time | undefined): number | undefined {
   return value === undefined ? undefined : timeOf(name, value);
+}
+
+/** The times of a delete. One that is present but undefined is refused, because a missing end would delete more. */
+export function timeMembers(times: { since?: Time; before?: Time }): Members {
+  const names = (["since", "before"] as const).filter((name) => name in times);
+  return Object.fromEntries(names.map((name) => [name, String(timeOf(name, times[name]))]));
 }
 
 export function durationOf(value: Duration | undefined): string | undefined {
@@ -117,7 +124,7 @@ export function selectorMembers(users: Users, selector: Selector): Members {
     Object.assign(members, channelMembers(selector.channel));
   }
   if ("prefix" in selector) Object.assign(members, prefixMembers(selector.prefix));
-  if ("before" in selector) members.before = String(timeOf("before", selector.before));
-  demand(Object.keys(members).length > 0, "with ANY_USER, give 'channel', 'prefix' or 'before', or 'all: true'");
+  Object.assign(members, timeMembers(selector));
+  demand(Object.keys(members).length > 0, "with ANY_USER, give 'channel', 'prefix', a time, or 'all: true'");
   return members;
 }

@@ -124,6 +124,8 @@ export interface Channel {
   etag?: string;
   /** With `includeFirstMessage`. */
   first_message?: Message;
+  /** Only in lists. */
+  retention?: ChannelRetention;
 }
 
 export interface Counts {
@@ -149,6 +151,9 @@ export interface Job {
   state: "queued" | "running" | "done" | "failed" | "cancelled" | "held";
   /** 0 to 1. */
   progress: number;
+  /** With one of these, the job spares the messages of other times. */
+  since_timestamp?: number;
+  before_timestamp?: number;
   /** Deleted so far. */
   message_count?: number;
   held_message_count?: number;
@@ -164,6 +169,21 @@ export interface Retention {
   max_bytes: number | null;
   /** What a dry run would delete. */
   message_count?: number;
+}
+
+export interface Limit {
+  value: string | number;
+  source: "channel" | "rule";
+  /** Its name. */
+  rule?: string;
+}
+
+export interface ChannelRetention extends Retention {
+  /** Only the channel's own limits apply. */
+  override_rules: boolean;
+  in_force: Record<"max_age" | "max_messages" | "max_bytes" | "max_idle", Limit | null>;
+  /** Whether a legal hold suspends the limits. Not in lists. */
+  held?: boolean;
 }
 
 export interface Rule extends Retention {

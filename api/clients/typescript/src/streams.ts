@@ -3,10 +3,10 @@
 //
 // A stream holds no connection between two items, so one that is abandoned leaks nothing. Its source moves on only
 // after a complete reply, so the iteration can continue after an error.
-import { Unavailable, problemOf } from "./errors.js";
+import { Unavailable, demand, problemOf } from "./errors.js";
 import { type Members, nameOf, whole } from "./parameters.js";
 import { type Json, messageOf } from "./payloads.js";
-import type { ExportedMessage, Stream } from "./shapes.js";
+import type { ExportedMessage, Message, Stream } from "./shapes.js";
 import { SCAN_TIME, type Transport } from "./transport.js";
 import { checkSignal, inTurn, onAbort } from "./waiting.js";
 
@@ -101,10 +101,13 @@ export class Pages<T> implements Source<T> {
     this.isDone = this.left === 0;
   }
 
+  protected query(): Members {
+    return { ...this.list.filters, ...this.place, limit: Math.min(this.size, this.left) };
+  }
+
   async read(signal: AbortSignal | undefined): Promise<T[]> {
-    const { path, member, filters, convert } = this.list;
-    const query = { ...filters, ...this.place, limit: Math.min(this.size, this.left) };
-    const page = await this.net.read({ method: "GET", path, query, expect: member, signal });
+    const { path, member, convert } = this.list;
+    const page = await this.net.read({ method: "GET", path, query: this.query(), expect: member, signal });
     if (page.unknown) throw new Unavailable(problemOf("no_leader", `the list is incomplete: ${page.unknown}`));
     const items: Json[] = page[member];
     this.place = { cursor: page.next_cursor };
@@ -119,6 +122,21 @@ export class Pages<T> implements Source<T> {
       this.error = new Unavailable(problemOf("damaged", `damaged messages: ${JSON.stringify(this.damaged)}`));
     }
     return items.map((item) => convert(item));
+  }
+}
+
+/** The messages with given seqs. Such a read takes no limit. */
+export class ListedMessages extends Pages<Message> {
+  constructor(net: Transport, path: string, seqs: Iterable<number> | undefined) {
+    demand(seqs?.[Symbol.iterator], "'seqs' must be a list");
+    const wanted = [...new Set(seqs)].map((seq) => whole("seq", seq, 1)).sort((a, b) => a - b);
+    demand(wanted.length <= MAX_PAGE, `'seqs' must have at most ${MAX_PAGE} numbers`);
+    super(net, { path, member: "messages", convert: messageOf, limit: undefined, filters: { seqs: wanted } });
+    this.isDone = wanted.length === 0;
+  }
+
+  protected override query(): Members {
+    return { ...super.query(), limit: undefined };
   }
 }
 

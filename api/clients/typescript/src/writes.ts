@@ -147,7 +147,7 @@ export async function deleteIn(
     expect: "ranges",
     signal,
   });
-  const dependsOnState = "keep" in selection || "before" in selection || selection.clamp;
+  const dependsOnState = ["keep", "since", "before"].some((name) => name in selection) || selection.clamp;
   const write = { isHarmlessLate: true }; // it names seqs, which are never used again
   if (!dryRun && !dependsOnState) return net.write(callWith(selection), write);
   const plan: Deleted = await net.read(callWith({ ...selection, dry_run: true }));
