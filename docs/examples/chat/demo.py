@@ -5,7 +5,8 @@ import subprocess
 import sys
 import time
 
-from gateway import MESSAGES, REACTIONS
+from channels import MESSAGES, REACTIONS, THREAD
+from gateway import begin_thread
 from server import argument_parser, open_team, serve
 from team import new_id
 
@@ -39,6 +40,8 @@ ROOMS = {
         ],
     ),
 }
+# The replies to some messages, by room and seq.
+THREADS = {"Launch": {4: [("Ann", "I do. Please keep it short."), ("Chen", "Three sentences, I promise.")]}}
 
 
 def add_team(lethe, team):
@@ -49,7 +52,11 @@ def add_team(lethe, team):
         batch = [{"from_uid": users[sender], "payload": {"text": text}} for sender, text, _ in messages]
         for sent, (_, _, reactions) in zip(lethe.batch(f"{MESSAGES}/{room}", batch), messages):
             for sender, emoji in reactions.items():
-                lethe.send(f"{REACTIONS}/{room}", {"seq": sent["message_seq"], "emoji": emoji}, from_uid=users[sender])
+                lethe.send(f"{REACTIONS}/{room}.{sent['message_seq']}", {"emoji": emoji}, from_uid=users[sender])
+        for seq, replies in THREADS.get(name, {}).items():
+            notice = begin_thread(lethe, room, seq)
+            for sender, text in replies:
+                lethe.send(f"{THREAD}/{room}.{seq}", {"text": text, "notice": notice}, from_uid=users[sender])
 
 
 def wait_for(node, address, log):

@@ -6,24 +6,24 @@ keep that safe:
 
 1. A route that is not listed does not exist. So members cannot see the delete log, with its `operator` and `reason`.
 2. Each channel passes `room_of`, whether a path, a body or the name of an object has it.
-3. No request is passed on. The gateway builds a new one from the members that it knows.
+3. No request is passed on. The gateway builds a new one from the members that it knows, and refuses other options.
 """
 import hashlib
 import logging
 import re
 
+from channels import MESSAGES, NOTICE_SENDER, REACTIONS, THREAD, existing, notice_of, parts_of
 from team import SESSION_SECONDS, new_id
 from web import MAX_BODY, MAX_JSON, Refusal, Reply, json_reply, require, route
 
 from lethe import Held, LetheError, OutcomeUnknown, Unavailable
 from lethe.files import channel_of_object
 
-# A room has two channels: 2/ROOM and 3/ROOM. Reactions have their own, so that they do not count as unread.
-MESSAGES, REACTIONS = 2, 3
 EMOJIS = ["👍", "❤️", "😄", "🎉", "👀"]
 MAX_TEXT = 4000
 MAX_NEWEST = 1000
-CHANNEL = r"/v1/channels/([0-9]+/[a-z0-9-]+)"
+CHANNEL = r"/v1/channels/([0-9]+/[a-z0-9.-]+)"
+PAGE_PARAMETERS = ("after_seq", "before_seq", "since", "seqs", "order", "limit", "cursor")
 
 
 def text_in(members, name, longest, shortest=1):
@@ -39,6 +39,17 @@ def number_in(members, name, highest=2**53 - 1):
     return value
 
 
+def only(members, *names):
+    """To ignore an option such as `dry_run` would do what the caller has not asked for."""
+    require(members.keys() <= set(names), f"The request can have only these members: {', '.join(names)}.")
+    return members
+
+
+def body_of_write(request, *names):
+    require(not request.query and "If-Match" not in request.headers, "A write can have no query and no condition.")
+    return only(request.json(), *names)
+
+
 def forbid_unless(condition, detail):
     if not condition:
         raise Refusal(403, "forbidden", detail)
@@ -46,20 +57,20 @@ def forbid_unless(condition, detail):
 
 def room_of(request, channel):
     """Returns the room of a channel if the user is a member. A room that does not exist gets the same refusal."""
-    channel_type, _, room = channel.partition("/")
-    is_member = channel_type in (str(MESSAGES), str(REACTIONS)) and room in request.rooms
-    forbid_unless(is_member, "You are not a member of this room.")
-    return request.rooms[room]
+    parts = parts_of(channel)
+    forbid_unless(parts and parts.room in request.rooms, "You are not a member of this room.")
+    return request.rooms[parts.room]
 
 
 def checked_payload(channel, payload):
     """Returns only the members that the page knows. A new kind of message begins here."""
     require(isinstance(payload, dict), "The payload must be an object.")
-    if channel.startswith(f"{REACTIONS}/"):
+    if parts_of(channel).type == REACTIONS:
         require(payload.get("emoji") in EMOJIS, "This reaction is not allowed.")
-        return {"seq": number_in(payload, "seq"), "emoji": payload["emoji"]}
+        return {"emoji": payload["emoji"]}
     if "file" not in payload:
         return {"text": text_in(payload, "text", MAX_TEXT)}
+    require(parts_of(channel).type == MESSAGES, "A reply cannot have a file.")
     return {"text": text_in(payload, "text", MAX_TEXT, shortest=0), "file": checked_file(payload["file"])}
 
 
@@ -87,6 +98,12 @@ def object_of(message):
     file = message["payload"].get("file") if isinstance(message["payload"], dict) else None
     name = file.get("object") if isinstance(file, dict) else None
     return name if isinstance(name, str) and channel_of_object(name) else None
+
+
+def begin_thread(lethe, room, seq, last_reply_seq=0):
+    """Sends the notice of a thread, and returns its seq. Two replies at the same moment get the same notice."""
+    key = f"thread-{seq}-{last_reply_seq}"
+    return lethe.send(f"{MESSAGES}/{room}", {"thread": seq}, from_uid=NOTICE_SENDER, client_msg_no=key)["message_seq"]
 
 
 def refusal_for(error):
@@ -193,7 +210,9 @@ class Gateway:
     # Files. The browser seals and opens them.
 
     def upload(self, request, name):
-        room_of(request, channel_of_object(name) or "")
+        channel = channel_of_object(name) or ""
+        room_of(request, channel)
+        require(parts_of(channel).type == MESSAGES, "A reply cannot have a file.")
         try:
             self.objects.create(stored_name(request.user, name), request.body)
         except FileExistsError:
@@ -245,12 +264,13 @@ class Gateway:
 
     def read_page(self, request, channel):
         room_of(request, channel)
-        query = {name: request.query.get(name) for name in ("before_seq", "order", "limit", "cursor")}
+        query = only(request.query, *PAGE_PARAMETERS)
         return self.lethe.request("GET", f"/v1/channels/{channel}/messages", query=query)
 
     def send(self, request, channel):
         room_of(request, channel)
-        body = request.json()
+        body = body_of_write(request, "from_uid", "payload", "payload_encoding", "client_msg_no")
+        forbid_unless(body.get("from_uid", request.user) == request.user, "You can send only as yourself.")
         message = {
             "from_uid": request.user,
             "payload": checked_payload(channel, body.get("payload")),
@@ -262,23 +282,48 @@ class Gateway:
             file["object"] = stored_name(request.user, file["object"])
             require(self.objects.has(file["object"]), "You have not uploaded this file.")
             message["client_msg_no"] = file["object"].rpartition("/")[2]  # so one upload gives one message
+        if parts_of(channel).type == MESSAGES:
+            return self.store(channel, message)
+        return self.attach(channel, message)
+
+    def store(self, channel, message):
         return self.lethe.request("POST", f"/v1/channels/{channel}/messages", body=message, repeatable=True)
+
+    def attach(self, channel, message):
+        """Stores a reaction or a reply, if the room still has what keeps it."""
+        kind, room, seq = parts_of(channel)
+        notice = notice_of(next(self.lethe.history(channel, after_seq=0, limit=1), None)) if kind == THREAD else None
+        if not existing(self.lethe, room, [seq, notice]):
+            raise Refusal(410, "seq_deleted", "The message was deleted.")
+        if kind == THREAD:
+            notice = notice or begin_thread(self.lethe, room, seq, self.lethe.channel(channel)["last_seq"])
+            message["payload"]["notice"] = notice
+
+        sent = self.store(channel, message)
+        if not existing(self.lethe, room, [seq, notice]):  # the Cleaner may have come just before the send
+            self.lethe.delete(channel, sent["message_seq"], reason="its message was deleted")
+            raise Refusal(410, "seq_deleted", "The message was deleted.")
+        return sent
 
     def edit(self, request, channel, seq):
         room_of(request, channel)
-        body = request.json()
+        body = body_of_write(request, "payload", "payload_encoding", "expected_version")
         message = self.lethe.message(channel, int(seq))
         forbid_unless(message["from_uid"] == request.user, "You can edit only your own messages.")
         payload = checked_payload(channel, body.get("payload"))
         require("file" not in payload or payload["file"]["object"] == object_of(message), "An edit cannot add a file.")
+        if notice := notice_of(message):
+            payload["notice"] = notice
         return self.lethe.edit(channel, int(seq), payload, expected_version=number_in(body, "expected_version"))
 
     def delete(self, request, channel):
         room = room_of(request, channel)
-        seqs = request.json().get("seqs")
+        seqs = body_of_write(request, "seqs").get("seqs")
         require(isinstance(seqs, list) and len(seqs) == 1, "'seqs' must have one message.")
         seq = number_in({"seq": seqs[0]}, "seq")
-        if self.lethe.message(channel, seq)["from_uid"] == request.user:
+        sender = self.lethe.message(channel, seq)["from_uid"]
+        if sender == request.user:
             return self.lethe.delete(channel, seq)
+        forbid_unless(sender != NOTICE_SENDER, "The notice of a thread cannot be deleted.")
         forbid_unless(request.user == room["owner"], "Only the owner of the room can delete the messages of others.")
-        return self.lethe.delete(channel, seq, reason=f"moderation by {request.user}")  # `operator` is the token
+        return self.lethe.delete(channel, seq, reason="moderation")  # a user's id in it would outlast her erasure

@@ -14,7 +14,8 @@ import threading
 import time
 
 import web
-from gateway import MESSAGES, Gateway
+from channels import MESSAGES, Cleaner
+from gateway import Gateway
 from objects import Folder
 from team import Team
 
@@ -23,6 +24,7 @@ from lethe.files import sweep_files
 
 HERE = pathlib.Path(__file__).resolve().parent
 SWEEP_SECONDS = 6 * 3600
+FEED_SECONDS = 1
 
 
 def read_page(client_bundle):
@@ -32,15 +34,15 @@ def read_page(client_bundle):
     return {name: web.Reply(path.read_bytes(), mimetypes.guess_type(path)[0]) for name, path in files.items()}
 
 
-def keep_sweeping(lethe, objects):
+def repeat(what, seconds, work):
     while True:
         try:
-            sweep_files(lethe, objects, prefix=f"{MESSAGES}/room-")
+            work()
         except (LetheError, OSError) as error:
-            logging.warning("the sweep has failed: %s", error)
+            logging.warning("%s has failed: %s", what, error)
         except Exception:  # no one would notice that this thread has ended
-            logging.exception("the sweep has failed")
-        time.sleep(SWEEP_SECONDS)
+            logging.exception("%s has failed", what)
+        time.sleep(seconds)
 
 
 def serve(lethe, team, arguments):
@@ -50,7 +52,13 @@ def serve(lethe, team, arguments):
         server = web.Server(arguments.port, gateway)
     except OSError as error:
         sys.exit(f"cannot listen on port {arguments.port}: {error.strerror}")
-    threading.Thread(target=keep_sweeping, args=(lethe, objects), daemon=True).start()
+
+    rooms, cleaner = f"{MESSAGES}/room-", Cleaner(lethe, team)
+    for task in (
+        ("the sweep", SWEEP_SECONDS, lambda: sweep_files(lethe, objects, prefix=rooms)),
+        ("the cleaner", FEED_SECONDS, lambda: lethe.feed("team-chat", cleaner, prefix=rooms)),
+    ):
+        threading.Thread(target=repeat, args=task, daemon=True).start()
     print(f"The chat is at http://localhost:{arguments.port}. Ctrl-C stops it.", flush=True)
     with server, contextlib.suppress(KeyboardInterrupt):
         server.serve_forever()

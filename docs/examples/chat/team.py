@@ -15,6 +15,7 @@ CREATE TABLE IF NOT EXISTS rooms (id TEXT PRIMARY KEY, name TEXT, owner TEXT);
 CREATE TABLE IF NOT EXISTS members (
     room TEXT REFERENCES rooms, user TEXT REFERENCES users ON DELETE CASCADE, read_seq INTEGER DEFAULT 0,
     PRIMARY KEY (room, user));
+CREATE TABLE IF NOT EXISTS feed (id INTEGER PRIMARY KEY, cursor TEXT);
 """
 
 
@@ -107,3 +108,11 @@ class Team:
 
     def mark_read(self, room, user, seq):
         self.query("UPDATE members SET read_seq = max(read_seq, ?) WHERE room = ? AND user = ?", seq, room, user)
+
+    # The place of the Cleaner in the feed
+
+    def cursor(self):
+        return self.query("SELECT max(cursor) AS cursor FROM feed")[0]["cursor"]
+
+    def save_cursor(self, cursor):
+        self.query("REPLACE INTO feed VALUES (1, ?)", cursor)

@@ -41,9 +41,10 @@ from .drivers import need
 
 EXAMPLE = os.path.join(ROOT, "docs", "examples", "chat")
 BUNDLE = os.path.join(BUILD, "chat", "lethe.js")
-ROLES = ",".join(f"{role}@{channel_type}/room-" for role in ("read", "write", "delete") for channel_type in (2, 3))
+ROLES = ",".join(f"{role}@{channel_type}/room-" for role in ("read", "write", "delete") for channel_type in (2, 3, 4))
 ADD_USERS = "import sys, team\nfor name in sys.argv[2:]: team.Team(sys.argv[1]).add_user(name, 'lethe')"
 ENTER = "\ue007"
+EYES = "\U0001f440"
 SAVED = """return caches.keys().then(async (names) => {
     const responses = await Promise.all(names.map(async (name) => (await caches.open(name)).matchAll()));
     return (await Promise.all(responses.flat().map((response) => response.text()))).join();
@@ -70,8 +71,19 @@ class User:
         body = {"payload": {"text": text}, "client_msg_no": secrets.token_hex(8), **members}
         return self.ask("POST", messages_of(room), body).json["message_seq"]
 
-    def texts(self, room):
-        return [one["payload"]["text"] for one in self.ask("GET", messages_of(room)).json["messages"]]
+    def attach(self, room, seq, channel_type, payload, expect=200):
+        body = {"payload": payload, "client_msg_no": secrets.token_hex(8)}
+        return self.ask("POST", messages_of(f"{room}.{seq}", channel_type), body, expect).json
+
+    def react(self, room, seq, expect=200):
+        return self.attach(room, seq, 3, {"emoji": EYES}, expect)
+
+    def reply(self, room, seq, text, expect=200):
+        return self.attach(room, seq, 4, {"text": text}, expect)
+
+    def texts(self, room, channel_type=2):
+        messages = self.ask("GET", messages_of(room, channel_type)).json["messages"]
+        return [one["payload"]["text"] for one in messages if "text" in one["payload"]]
 
 
 def messages_of(room, channel_type=2):
@@ -123,14 +135,22 @@ def gateway():
             for name, roles in (("chat", ROLES), ("operator", "admin,read,write,delete"))
         )
         run([CLIENT_PYTHON, "-c", ADD_USERS, os.path.join(folder, "team.db"), "Ann", "Eve"], cwd=EXAMPLE)
-        with (
-            Daemon("--cluster-slot-count=1", "--auth-tokens-file", tokens) as node,
-            running("server.py", folder, port, LETHE_SERVER=node.address, LETHE_TOKEN=token),
-        ):
+        with Daemon("--cluster-slot-count=1", "--auth-tokens-file", tokens) as node, contextlib.ExitStack() as server:
+
+            def start():
+                server.enter_context(running("server.py", folder, port, LETHE_SERVER=node.address, LETHE_TOKEN=token))
+
+            @contextlib.contextmanager
+            def chat_is_down():
+                server.close()
+                yield
+                start()
 
             def as_operator(method, path, body=None, expect=200):
                 return node.ask(method, path, body, {"Authorization": f"Bearer {operator}"}, expect=expect).json
 
+            start()
+            as_operator.chat_is_down = chat_is_down
             yield as_operator, User(port, "Ann"), User(port, "Eve")
 
 
@@ -140,14 +160,20 @@ def test_another_room_is_closed(_operator, ann, eve):
     ann.ask("PUT", f"/api/objects/{name}", secret)
     for room, text in ((private, secret), (private, secret), (shared, "hello")):
         ann.send(room, text)
-    message = {"payload": {"text": "x"}, "client_msg_no": "1", "expected_version": 1}
+    message = {"payload": {"text": "x"}, "client_msg_no": "1"}
     file = {"object": name, "key": "0" * 64, "size": 1, "name": "x"}
     cursor = ann.ask("GET", messages_of(private) + "?limit=1&order=desc").json["next_cursor"]
     twice = json.dumps(sync_of(shared)).replace("}]", f', "channel_id": "{private}"}}]')
     attacks = [
         (403, "GET", messages_of(private)),
-        (403, "GET", messages_of(private, 3)),
+        (403, "GET", messages_of(f"{private}.1", 3)),
+        (403, "GET", messages_of(f"{private}.1", 4)),
+        (403, "POST", messages_of(f"{private}.1", 4), message),
+        (403, "GET", messages_of(f"{shared}.{private}", 4)),
+        (403, "POST", messages_of(f"{shared}.01", 4), message),
+        (403, "POST", messages_of(f"{shared}.1"), message),
         (403, "GET", messages_of(shared, 4)),
+        (403, "GET", messages_of(f"{shared}.1", 5)),
         (403, "GET", messages_of("room-unknown")),
         (403, "GET", messages_of(shared, "02")),
         (403, "POST", messages_of(private), message),
@@ -203,18 +229,9 @@ def test_a_member_acts_only_as_herself(operator, ann, eve):
     path, deletes = messages_of(room), f"/v1/channels/2/{room}/deletes"
     ann.send(room, "from Ann", client_msg_no="same")
     for _ in range(2):  # a retry is stored once, and Ann's key is not Eve's
-        equal(
-            eve.send(
-                room,
-                "from Eve",
-                client_msg_no="same",
-                from_uid=ann.id,
-                timestamp=1,
-                ttl="1s",
-                payload={"text": "from Eve", "html": "<b>"},
-            ),
-            2,
-        )
+        equal(eve.send(room, "", client_msg_no="same", payload={"text": "from Eve", "html": "<b>", "thread": 1}), 2)
+    for status, member in ((403, {"from_uid": ann.id}), (400, {"timestamp": 1}), (400, {"ttl": "1s"})):
+        eve.ask("POST", path, {"payload": {"text": "forged"}, "client_msg_no": "1", **member}, expect=status)
     stored = operator("GET", path + "/2")
     equal((stored["from_uid"], stored["payload"]), (eve.id, {"text": "from Eve"}))
     check(stored["timestamp"] > 1 and "expires_at" not in stored, stored)
@@ -226,11 +243,12 @@ def test_a_member_acts_only_as_herself(operator, ann, eve):
         eve.ask("POST", deletes, body, expect=400)
     eve.ask("PUT", f"/api/rooms/{room}", {"name": "mine", "members": []}, expect=403)
 
-    eve.ask(
-        "POST",
-        deletes,
-        {"seqs": [2], "ranges": [{"start_seq": 1, "end_seq": 1}], "operator": ann.id, "reason": "forged"},
-    )
+    for member in ({"ranges": [{"start_seq": 1, "end_seq": 1}]}, {"operator": ann.id}, {"dry_run": True}):
+        eve.ask("POST", deletes, {"seqs": [2], **member}, expect=400)
+    eve.ask("POST", deletes + "?dry_run=true", {"seqs": [2]}, expect=400)
+    eve.ask("POST", deletes, {"seqs": [2]}, headers={"If-Match": '"old"'}, expect=400)
+    eve.ask("GET", path + "?until=1", expect=400)
+    eve.ask("POST", deletes, {"seqs": [2]})
     equal(ann.texts(room), ["from Ann"])
     equal([(one["operator"], one["reason"]) for one in operator("GET", deletes)["deletes"]], [("chat", "")])
 
@@ -286,13 +304,12 @@ def test_the_gateway_sweeps_with_its_limited_token():
         check((objects / names[1]).exists(), "the orphan was removed at once")
 
 
-def test_the_sweeps_of_the_gateway_outlast_any_error():
+def test_the_tasks_of_the_gateway_outlast_any_error():
     need_example()
     script = """import server
 errors = [KeyboardInterrupt(), KeyError("unforeseen")]
 def fail(*arguments, **options): raise errors.pop()
-server.sweep_files, server.SWEEP_SECONDS = fail, 0
-try: server.keep_sweeping(None, None)
+try: server.repeat("a task", 0, fail)
 except KeyboardInterrupt: pass"""
     check("unforeseen" in run([CLIENT_PYTHON, "-c", script], cwd=EXAMPLE)[2], "the error is not in the log")
 
@@ -302,14 +319,112 @@ def test_a_moderator_stays_hidden(operator, ann, eve):
     seq, deletes = eve.send(room, "spam"), f"/v1/channels/2/{room}/deletes"
     position = eve.ask("POST", "/v1/channels:sync", sync_of(room)).json["channels"][0]["position"]
     ann.ask("POST", deletes, {"seqs": [seq]})
-    equal(
-        [(one["operator"], one["reason"]) for one in operator("GET", deletes)["deletes"]],
-        [("chat", f"moderation by {ann.id}")],
-    )
+    equal([(one["operator"], one["reason"]) for one in operator("GET", deletes)["deletes"]], [("chat", "moderation")])
     sync = eve.ask("POST", "/v1/channels:sync", sync_of(room, position=position))
     equal(sync.json["channels"][0]["deleted"], [{"start_seq": seq, "end_seq": seq}])
     for reply in (sync, eve.ask("GET", messages_of(room)), eve.ask("POST", deletes, {"seqs": [seq]}, expect=410)):
         check(b"moderation" not in reply.body and ann.id.encode() not in reply.body, reply)
+
+
+def filled(operator, room):
+    """Returns the number of messages in each channel of reactions or of a thread, such as {"3.1": 2}."""
+    channels = operator("GET", f"/v1/channels?channel_prefix={room}.&include_empty=false")["channels"]
+    return {f"{one['channel_type']}{one['channel_id'][len(room):]}": one["message_count"] for one in channels}
+
+
+def wait_until_confirmed(operator, path):
+    def is_confirmed():
+        state = operator("GET", path)
+        return state["confirmed_everywhere"] and [one["name"] for one in state["consumers"]] == ["team-chat"]
+
+    retry(is_confirmed, 60, f"the chat confirms {path}")
+
+
+def delete_and_wait(operator, room, selection):
+    delete_id = operator("POST", f"/v1/channels/2/{room}/deletes", selection)["delete_id"]
+    wait_until_confirmed(operator, f"/v1/deletes/{delete_id}")
+
+
+def busy_room(ann, eve, count):
+    """Ann has sent the first `count` messages. Each has a reaction and a reply of Eve."""
+    room = ann.create_room(eve)
+    for seq in [ann.send(room, "hello") for _ in range(count)]:
+        eve.react(room, seq)
+        eve.reply(room, seq, "hi")
+    return room
+
+
+def test_reactions_go_with_their_message_and_replies_stay(operator, ann, eve):
+    room = busy_room(ann, eve, 12)
+    expected = {f"{channel_type}.{seq}": 1 for channel_type in (3, 4) for seq in range(1, 13)}
+    for seqs in ([1], [9, 11], [2, 3]):
+        delete_and_wait(operator, room, {"seqs": seqs})
+        expected = {name: count for name, count in expected.items() if name not in [f"3.{seq}" for seq in seqs]}
+        equal(filled(operator, room), expected, seqs)
+
+    eve.react(room, 1, expect=410)
+    eve.reply(room, 99, "too early", expect=410)
+    ann.ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [13]}, expect=403)  # the notice, although Ann owns it
+    eve.ask("PUT", messages_of(f"{room}.1", 4) + "/1", {"payload": {"text": "hi!", "notice": 2}, "expected_version": 1})
+    eve.reply(room, 1, "anyone?")
+
+    job = operator("POST", "/v1/messages:delete", {"from_uid": ann.id, "erase": True}, expect=202)
+    wait_until_confirmed(operator, f"/v1/jobs/{job['id']}")
+    equal(filled(operator, room), {f"4.{seq}": 1 for seq in range(2, 13)} | {"4.1": 2}, "after Ann's erasure")
+    delete_and_wait(operator, room, {"keep": 0})
+    equal(filled(operator, room), {}, "after the room is cleared")
+    eve.reply(room, 1, "too late", expect=410)
+
+
+def test_what_went_while_the_chat_was_down(operator, ann, eve):
+    single, cleared, expired, forgotten, kept = (busy_room(ann, eve, 1) for _ in range(5))
+    with operator.chat_is_down():
+        delete_id = operator("POST", f"/v1/channels/2/{single}/deletes", {"seqs": [1]})["delete_id"]
+        operator("POST", f"/v1/channels/2/{cleared}/deletes", {"keep": 0})
+        forget(operator, forgotten)
+        operator("PUT", f"/v1/channels/2/{kept}/retention", {"override_rules": True})
+        for room in (expired, kept):
+            operator("PUT", f"/v1/retention/{room}", {"channel_type": 2, "channel_prefix": room, "max_age": "1ms"})
+        retry(lambda: not operator("GET", messages_of(expired))["messages"], 60, "the expiry")
+    wait_until_confirmed(operator, f"/v1/deletes/{delete_id}")
+    left = [filled(operator, room) for room in (single, cleared, expired, forgotten, kept)]
+    equal(left, [{"4.1": 1}, {}, {}, {}, {"3.1": 1, "4.1": 1}])
+
+
+def forget(operator, room):
+    body = {"channel_type": 2, "channel_id": room, "forget_channels": True}
+    path = "/v1/jobs/" + operator("POST", "/v1/messages:delete", body, expect=202)["id"]
+    retry(lambda: operator("GET", path)["state"] == "done", 60, "the room is forgotten")
+    return path
+
+
+def test_a_held_thread_stops_no_other(operator, ann, eve):
+    held, other = busy_room(ann, eve, 1), busy_room(ann, eve, 1)
+    operator("PUT", "/v1/admin/holds/case", {"channel_type": 4, "channel_prefix": held, "reason": "a case"})
+    delete_and_wait(operator, held, {"keep": 0})
+    wait_until_confirmed(operator, forget(operator, other))
+    equal([filled(operator, held), filled(operator, other)], [{"4.1": 1}, {}])
+
+    with operator.chat_is_down():
+        operator("DELETE", "/v1/admin/holds/case?reason=settled")
+    retry(lambda: not filled(operator, held), 60, "the check at the start")
+
+
+def test_a_reaction_that_the_cleaner_has_just_missed():
+    """The message is deleted between the gateway's check and its send. No cleaner runs."""
+    need_example()
+    script = """import sys, gateway, lethe, web
+class Overtaken(gateway.Gateway):
+    def store(self, *arguments):
+        self.lethe.clear("2/room-1")
+        return super().store(*arguments)
+client = lethe.Client(sys.argv[1])
+for channel_type in (3, 4):
+    channel = "%d/room-1.%d" % (channel_type, client.send("2/room-1", "a", from_uid="ann")["message_seq"])
+    try: Overtaken(client, None, None, {}).attach(channel, {"payload": {}})
+    except web.Refusal as refusal: print(refusal.problem["status"], client.channel(channel)["deleted_count"])"""
+    with Daemon("--cluster-slot-count=1") as node:
+        equal(run([CLIENT_PYTHON, "-c", script, node.address], cwd=EXAMPLE)[1].split(), ["410", "1"] * 2)
 
 
 def test_a_removed_member_gets_nothing_from_a_waiting_sync(_operator, ann, eve):
@@ -370,7 +485,8 @@ def test_malformed_requests(_operator, _ann, eve):
     eve.ask("PUT", f"/api/objects/{file['object']}", "x")
     valid = [
         ("POST", messages_of(room), {"client_msg_no": "1", "payload": {"text": "x", "file": file}}),
-        ("POST", messages_of(room, 3), {"client_msg_no": "1", "payload": {"seq": 1, "emoji": "\U0001f44d"}}),
+        ("POST", messages_of(f"{room}.1", 3), {"client_msg_no": "1", "payload": {"emoji": EYES}}),
+        ("POST", messages_of(f"{room}.1", 4), {"client_msg_no": "1", "payload": {"text": "x"}}),
         ("PUT", messages_of(room) + "/1", {"expected_version": 1, "payload": {"text": "x"}}),
         ("POST", "/v1/channels:sync", sync_of(room, position="x", read_seq=0)),
         ("POST", "/api/rooms", {"name": "x", "members": [eve.id]}),
@@ -408,6 +524,8 @@ def test_the_page():
         scroll_through_a_room(browser, bob)
         talk(browser, bob, folder)
         meet_a_legal_hold(browser, port + 1)
+        talk_in_a_thread(browser, bob)
+        jump(browser, bob)
         click_while_a_message_arrives(browser, bob)
         join_and_lose_rooms(browser, bob)
         enter(browser, bob.rooms["General"])
@@ -524,13 +642,14 @@ def scroll_through_a_room(browser, bob):
     room = bob.rooms["General"]
     shows(browser, f"[href='#{room}']", "Dara: Lunch", "99+")
     look(browser, "inbox")
-    for number, seq in enumerate([2] + [121] * 60):  # the first one is not among the newest reactions
-        bob.ask(
-            "POST", messages_of(room, 3), {"client_msg_no": str(number), "payload": {"seq": seq, "emoji": "\U0001f440"}}
-        )
+    for seq in [2] + [121] * 10:
+        bob.react(room, seq)
     enter(browser, room)
+    shows(browser, "#message-121 .reactions", "+3")
+    browser.click("#message-121 [data-action=moreReactions]")
+    shows(browser, "#message-121 .reactions", "\U0001f44d 1")
     soon(browser, "the room is read", "return !document.querySelector('[aria-current] .unread')")
-    equal(browser.run("return document.querySelectorAll('article').length"), 50, "messages at first")
+    equal(browser.run("return document.querySelectorAll('article').length"), 30, "messages at first")
     soon(
         browser,
         "all messages",
@@ -560,11 +679,11 @@ def talk(browser, bob, folder):
         file.write(content)
     browser.type("#file", file.name)
     browser.type("#text", "Here is the plan for Tuesday." + ENTER)
-    shows(browser, "#message-5", "Tuesday", "launch-plan.pdf", "40 KB")
-    press(browser, 5, "[data-action=edit]")
+    shows(browser, "#message-6", "Tuesday", "launch-plan.pdf", "40 KB")
+    press(browser, 6, "[data-action=edit]")
     browser.run("document.querySelector('#text').value = ''")
     browser.type("#text", "Here is the plan for Thursday." + ENTER)
-    shows(browser, "#message-5", "Thursday. (edited)", "launch-plan.pdf")
+    shows(browser, "#message-6", "Thursday. (edited)", "launch-plan.pdf")
     press(browser, 4, "[value='\U0001f44d']")
     shows(browser, "#message-4 .reactions", "\U0001f44d 2")
     look(browser, "room")
@@ -577,7 +696,7 @@ def talk(browser, bob, folder):
         "/goog/cdp/execute",
         {"cmd": "Browser.setDownloadBehavior", "params": {"behavior": "allow", "downloadPath": downloads}},
     )
-    browser.click("#message-5 .file")
+    browser.click("#message-6 .file")
     wanted = {os.path.join(downloads, "launch-plan.pdf"): content.encode()}
     retry(lambda: read_files(downloads) == wanted, 60, "the download")
     objects = read_files(os.path.join(folder, "data", "objects"))
@@ -591,11 +710,58 @@ def talk(browser, bob, folder):
     lacks(browser, markup)
 
 
+def talk_in_a_thread(browser, bob):
+    room = bob.rooms["Launch"]
+    seq = bob.send(room, "Which title?")
+    shows(browser, f"#message-{seq}", "Which title?")
+    browser.type("#text", "for the room")
+    press(browser, seq, "[href*=thread]")
+    shows(browser, "#messages", "Which title?", "Replies")
+    browser.type("#text", "A short one" + ENTER)
+    shows(browser, "#reply-1", "A short one")
+    bob.reply(room, seq, "Or none")
+    shows(browser, "#reply-2", "Or none")
+    browser.click("#reply-1 p")
+    browser.click("#reply-1 [data-action=edit]")
+    browser.type("#text", "!" + ENTER)
+    shows(browser, "#reply-1", "A short one! (edited)")
+    look(browser, "thread")
+
+    bob.ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [seq]})
+    bob.ask("POST", f"/v1/channels/4/{room}.{seq}/deletes", {"seqs": [2]})
+    lacks(browser, "Which title?")
+    lacks(browser, "Or none")
+    shows(browser, "#messages", "The message was deleted.", "A short one!")
+    browser.click("#latest")
+    shows(browser, f"#message-{seq + 1}", "A thread has begun.", "1 reply")
+    equal(browser.run("return document.querySelector('#text').value"), "for the room")
+    browser.run("document.querySelector('#text').value = ''")
+
+
+def jump(browser, bob):
+    """The messages of an excerpt are older than the copy. They must follow deletes nevertheless."""
+    room = bob.rooms["General"]
+    browser.run("location.hash = arguments[0]", f"{room}/message/21")
+    shows(browser, ".linked", "note 21:")
+    bob.react(room, 21)
+    shows(browser, ".linked .reactions", EYES)
+    look(browser, "link")
+    bob.ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [21]})
+    lacks(browser, "note 21:")
+    browser.click("#earlier")
+    shows(browser, "#messages", "note 2:", "note 10:")
+    browser.click("#later")
+    shows(browser, "#messages", "note 11:")
+    browser.run("location.hash = arguments[0]", f"{room}/date/2999-01-01")
+    shows(browser, "#messages", "There are no messages here.")
+    enter(browser, bob.rooms["Launch"])
+
+
 def meet_a_legal_hold(browser, node_port):
     ask(node_port, "PUT", "/v1/admin/holds/case-7", {"channel_prefix": "room-", "reason": "lawsuit"}, expect=200)
-    press(browser, 5, "[data-action=delete]")
+    press(browser, 6, "[data-action=delete]")
     shows(browser, "#notice", "under a legal hold")
-    shows(browser, "#message-5", "Thursday")
+    shows(browser, "#message-6", "Thursday")
     look(browser, "held")
     ask(node_port, "DELETE", "/v1/admin/holds/case-7?reason=settled", expect=200)
 
@@ -735,7 +901,7 @@ def talk_over_plain_http(browser, port, room):
     browser.type("#text", "without HTTPS" + ENTER)
     shows(browser, "#messages", "without HTTPS")
 
-    browser.click("#message-5 .file")
+    browser.click("#message-6 .file")
     shows(browser, "#notice", "use HTTPS")
     browser.click("#sign-out")
     see_the_form(browser)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Connects the document with the chat: `render` shows its data, and the handlers call its methods.
-import { Chat, UNREACHABLE, signIn, signOut } from "./chat.js";
+import { Chat, UNREACHABLE, placeOf, signIn, signOut } from "./chat.js";
 import { Saved } from "./storage.js";
 import * as view from "./view.js";
 
@@ -15,17 +15,19 @@ const $ = (id) => document.getElementById(id);
 const hasSignedOut = "hasSignedOut" in localStorage;
 if (hasSignedOut) await Saved.destroy();
 const chat = new Chat(await Saved.open(), render);
+await chat.open(placeOf(location.hash));
 const roomById = (id) => chat.team?.rooms.find((room) => room.id === id);
-const openRoom = () => roomById(location.hash.slice(1));
+/** Whether the list ends with the newest message of its channel. */
+const isLive = () => !chat.place.kind || chat.place.kind === "thread";
 
 /** What the composer has besides its text: `editing` is a message of `room`, and `file` a File. */
 let draft = {};
-/** The drafts of the other rooms, with their `text`, by room id. On the disk, no erasure would reach them. */
+/** The drafts of other channels, with their `room` and `text`. On the disk, no erasure would reach them. */
 const otherDrafts = new Map();
-/** The submitted drafts that are not stored yet, by their retry key. Each also has its `room` and `text`. */
+/** The submitted drafts that are not stored yet, by their retry key. Each has its `room`, `channel` and `text`. */
 const outbox = new Map();
 let isSending = false;
-let isAtEnd = true;
+let isAtEnd = isLive();
 let isLoading = false;
 let noticeTimer;
 let pressEnd = 0;
@@ -68,7 +70,7 @@ function render() {
     renderTimer = setTimeout(render, 50);
     return;
   }
-  const room = openRoom();
+  const { room } = chat;
   $("app").hidden = false;
   $("app").classList.toggle("has-room", !!room);
   $("offline").hidden = !chat.isOffline;
@@ -77,10 +79,10 @@ function render() {
   if (room) renderRoom(room);
   else $("messages").replaceChildren();
 
-  if (draft.editing && (!roomById(draft.room.id) || chat.isDeleted(draft.room, draft.editing))) setDraft({}, "");
+  if (draft.editing && (!roomById(draft.room.id) || chat.isGone(draft.editing))) setDraft({}, "");
   dropOtherDrafts();
-  for (const [key, { room, editing }] of outbox) {
-    if (editing && chat.isDeleted(room, editing)) outbox.delete(key);
+  for (const [key, { editing }] of outbox) {
+    if (editing && chat.isGone(editing)) outbox.delete(key);
   }
   view.update($("outbox"), view.outboxRows([...outbox.values()]));
 }
@@ -89,6 +91,9 @@ function renderRoom(room) {
   $("room-name").textContent = room.name;
   $("room-members").textContent = room.members.map((user) => chat.nameOf(user)).sort().join(", ");
   $("change-room").hidden = room.owner !== chat.team.me;
+  $("attach").hidden = chat.place.kind === "thread";
+  $("text").placeholder = chat.place.kind === "thread" ? "Write a reply" : "Write a message";
+  view.update($("place"), view.placeLinks(chat, room));
 
   // The list stays at its end, or else the messages that the user sees stay in their place.
   const list = $("messages");
@@ -97,19 +102,27 @@ function renderRoom(room) {
   view.update(list, view.messageList(chat, room));
   if (isAtEnd) list.scrollTop = list.scrollHeight;
   else if (anchor && $(anchor.id)) list.scrollTop = $(anchor.id).offsetTop - distance;
+  else if (chat.place.kind === "before") list.scrollTop = list.scrollHeight;
+  else list.querySelector(".linked")?.scrollIntoView({ block: "center" });
   followScrolling();
 }
 
 /** Marks the room as read at the end of the list, and loads what is missing at its start. */
 const followScrolling = handler(async () => {
-  const room = openRoom();
-  if (!room || isPressed()) return; // during a press, the list can be out of date
-  if (isAtEnd && !document.hidden && chat.unread(room) > 0) await chat.markRead(room);
-  const wantsOlder = $("messages").scrollTop < NEAR && chat.hasOlder(room);
-  if (isLoading || chat.isOffline || !(wantsOlder || chat.lacksReactions(room))) return;
+  const { room, channel, place } = chat;
+  if (!room || !isLive() || isPressed()) return; // during a press, the list can be out of date
+  const list = $("messages");
+  if (!place.kind) {
+    const middle = list.scrollTop + list.clientHeight / 2;
+    const row = [...list.querySelectorAll("article")].find((one) => one.offsetTop > middle);
+    chat.lookAt(row && !isAtEnd ? Number(row.dataset.seq) : Infinity);
+    if (isAtEnd && !document.hidden && chat.unread(room) > 0) await chat.markRead(room);
+  }
+
+  if (isLoading || chat.isOffline || list.scrollTop >= NEAR || !chat.hasOlder(channel)) return;
   isLoading = true;
   try {
-    await (wantsOlder ? chat.loadOlder(room) : chat.loadOlderReactions(room));
+    await chat.loadOlder(channel);
   } finally {
     isLoading = false;
   }
@@ -117,37 +130,43 @@ const followScrolling = handler(async () => {
 });
 
 $("messages").onscroll = ({ target: list }) => {
-  isAtEnd = list.scrollHeight - list.scrollTop - list.clientHeight < NEAR;
+  isAtEnd = isLive() && list.scrollHeight - list.scrollTop - list.clientHeight < NEAR;
   followScrolling();
 };
 new ResizeObserver(render).observe($("messages"));
 document.onvisibilitychange = followScrolling;
 
-window.onhashchange = handler(async (event) => {
-  const left = roomById(new URL(event.oldURL).hash.slice(1));
-  if (left && hasDraft()) otherDrafts.set(left.id, { ...draft, text: $("text").value });
-  const { text = "", ...next } = otherDrafts.get(openRoom()?.id) ?? {};
-  otherDrafts.delete(openRoom()?.id);
+window.onhashchange = handler(async () => {
+  if (chat.room && hasDraft()) otherDrafts.set(chat.channel, { ...draft, room: chat.room, text: $("text").value });
+  const opening = chat.open(placeOf(location.hash));
+  const { text = "", ...next } = otherDrafts.get(chat.channel) ?? {};
+  otherDrafts.delete(chat.channel);
   setDraft(next, text);
 
   $("messages").replaceChildren();
-  isAtEnd = true;
+  isAtEnd = isLive();
   render();
-  if (left) await chat.dropOlder(left);
+  await opening;
+  render();
 });
+
+$("date").onchange = ({ target }) => {
+  if (target.value && target.validity.valid) location.hash = `${chat.room.id}/date/${target.value}`;
+};
 
 // The buttons of a message
 
 const MESSAGE_ACTIONS = {
-  react: (room, message, button) => chat.toggleReaction(room, message, button.value),
+  react: (room, message, button) => chat.toggleReaction(room, message.message_seq, button.value),
+  moreReactions: (room, message) => chat.loadMoreReactions(room, message.message_seq),
 
   edit(room, message) {
     setDraft({ room, editing: message }, message.payload.text);
     $("text").focus();
   },
 
-  async delete(room, message) {
-    if (confirm("Delete this message for everyone?")) await chat.delete(room, message);
+  async delete(_room, message) {
+    if (confirm("Delete this message for everyone?")) await chat.delete(message);
   },
 
   async download(room, message) {
@@ -160,11 +179,10 @@ const MESSAGE_ACTIONS = {
 $("messages").onclick = handler(async (event) => {
   const button = event.target.closest("[data-action]");
   if (!button) return;
-  const room = openRoom();
-  const seq = Number(button.closest("article").dataset.seq);
-  const message = chat.messages(room).find((one) => one.message_seq === seq);
+  const { channel, seq } = button.closest("article").dataset;
+  const message = chat.find(channel, Number(seq));
   if (!message) return; // it was deleted during the press
-  await MESSAGE_ACTIONS[button.dataset.action](room, message, button);
+  await MESSAGE_ACTIONS[button.dataset.action](chat.room, message, button);
 });
 
 // The composer
@@ -182,20 +200,21 @@ const hasDraft = () => !!($("text").value.trim() || draft.file || draft.editing)
 
 /** A draft goes with its room. An edit has the text of its message, so it stays only while the copy has that. */
 function dropOtherDrafts() {
-  for (const [id, { editing }] of otherDrafts) {
-    const room = roomById(id);
-    const isEdited = (message) => message.message_seq === editing.message_seq;
-    if (!room || (editing && !chat.messages(room).some(isEdited))) otherDrafts.delete(id);
+  for (const [channel, { room, editing }] of otherDrafts) {
+    const isEditGone = editing && !chat.find(editing.channel, editing.message_seq);
+    if (!roomById(room.id) || isEditGone) otherDrafts.delete(channel);
   }
 }
 
 /** A second attempt has the same key and the same object, so the message is stored once. */
 async function deliver(entry) {
-  const { room, text, editing, file, key } = entry;
-  if (editing) return chat.edit(room, editing, text);
+  const { room, channel, text, editing, file, key } = entry;
+  if (editing) return chat.edit(editing, text);
 
   entry.payload ??= { text, file: file && (await chat.upload(room, file)) };
-  await chat.send(room, entry.payload, key);
+  await chat.send(channel, entry.payload, key);
+  if (channel !== chat.channel) return;
+  if (!isLive()) location.hash = room.id;
   $("messages").scrollTop = $("messages").scrollHeight;
 }
 
@@ -223,7 +242,7 @@ $("composer").onsubmit = handler(async () => {
   const text = $("text").value.trim();
   if (text || draft.file || draft.editing?.payload.file) {
     const key = crypto.getRandomValues(new Uint32Array(4)).join("-"); // randomUUID needs HTTPS
-    outbox.set(key, { ...draft, room: openRoom(), text, key });
+    outbox.set(key, { ...draft, room: chat.room, channel: chat.channel, text, key });
     setDraft({}, "");
   } else {
     for (const entry of outbox.values()) entry.hasFailed = false;
@@ -264,7 +283,7 @@ function showRoomDialog(room) {
 }
 
 $("new-room").onclick = () => showRoomDialog(null);
-$("change-room").onclick = () => showRoomDialog(openRoom());
+$("change-room").onclick = () => showRoomDialog(chat.room);
 $("cancel-room").onclick = () => $("room-dialog").close();
 
 // The session

@@ -2,6 +2,7 @@
 // Builds elements from the data of the chat. Texts become text nodes, never HTML.
 //
 // A button in a message has only the name of its action. MESSAGE_ACTIONS in app.js says what it does.
+import { messageChannel } from "./chat.js";
 
 /** A message continues the one before it if the same user has sent it within this time. */
 const GROUP_TIME = 5 * 60_000;
@@ -56,7 +57,8 @@ export function memberChoices(chat, room) {
 
 function inboxEntry(chat, room, last, isOpen) {
   const unread = chat.unread(room);
-  const preview = last && `${chat.nameOf(last.from_uid)}: ${last.payload.text || last.payload.file?.name}`;
+  let preview = last && `${chat.nameOf(last.from_uid)}: ${last.payload.text || last.payload.file?.name}`;
+  if (last?.payload.thread) preview = "A thread has begun.";
   return element("a", { href: `#${room.id}`, ariaCurrent: isOpen ? "page" : null },
     avatar(room.name, "span.avatar.square"),
     element("strong", {}, room.name),
@@ -68,7 +70,7 @@ function inboxEntry(chat, room, last, isOpen) {
 /** The room with the latest message comes first. */
 export function inbox(chat, openRoom) {
   return chat.team.rooms
-    .map((room) => ({ room, last: chat.messages(room).at(-1) }))
+    .map((room) => ({ room, last: chat.messages(messageChannel(room)).at(-1) }))
     .sort((a, b) => (b.last?.timestamp ?? 0) - (a.last?.timestamp ?? 0))
     .map(({ room, last }) => inboxEntry(chat, room, last, room === openRoom));
 }
@@ -82,60 +84,106 @@ function fileCard(file) {
     element("small", {}, sizeOf(file.size)));
 }
 
-function reactionChips(chat, reactions) {
+const linkTo = (room, kind, value) => `#${room.id}/${kind}/${value}`;
+
+function reactionChips(chat, { newest, more }) {
   const chips = chat.team.emojis.flatMap((emoji) => {
-    const users = [...new Set(reactions.filter((one) => one.payload.emoji === emoji).map((one) => one.from_uid))];
+    const users = [...new Set(newest.filter((one) => one.payload.emoji === emoji).map((one) => one.from_uid))];
     if (users.length === 0) return [];
     const title = users.map((user) => chat.nameOf(user)).join(", ");
     const properties = { value: emoji, title, ariaPressed: String(users.includes(chat.team.me)) };
     return actionButton("button", "react", properties, `${emoji} ${users.length}`);
   });
+  if (more > 0) chips.push(actionButton("button", "moreReactions", { title: "Show more reactions" }, `+${more}`));
   return chips.length > 0 && element("div.reactions", {}, ...chips);
 }
 
+function threadLink(chat, room, seq) {
+  const count = chat.replyCount(room, seq);
+  const text = count === 1 ? "1 reply" : `${count} replies`;
+  return count > 0 && element("a.replies", { href: linkTo(room, "thread", seq) }, text);
+}
+
 /** It offers only what the gateway allows. */
-function toolbar(chat, room, message) {
+function toolbar(chat, room, message, isReply) {
   const { me, emojis } = chat.team;
   const isMine = message.from_uid === me;
   return element("div.toolbar", {},
-    ...emojis.map((emoji) => actionButton("button", "react", { value: emoji }, emoji)),
+    ...(isReply ? [] : emojis).map((emoji) => actionButton("button", "react", { value: emoji }, emoji)),
+    !isReply && element("a", { href: linkTo(room, "thread", message.message_seq) }, "Reply"),
+    !isReply && element("a", { href: linkTo(room, "message", message.message_seq) }, "Link"),
     isMine && actionButton("button", "edit", {}, "Edit"),
     (isMine || room.owner === me) && actionButton("button.danger", "delete", {}, "Delete"));
 }
 
-function messageRow(chat, room, message, reactions, hasHeading) {
-  const { text, file } = message.payload;
+function messageRow(chat, room, message, hasHeading) {
+  const { message_seq: seq, payload: { text, file } } = message;
   const name = chat.nameOf(message.from_uid);
-  const row = element("article", { id: `message-${message.message_seq}`, tabIndex: 0 },
+  const isReply = message.channel !== messageChannel(room);
+  const row = element("article", { id: `${isReply ? "reply" : "message"}-${seq}`, tabIndex: 0 },
     hasHeading && avatar(name),
     hasHeading && element("h3", {}, name, element("time", {}, timeOf(message))),
     text && element("p", {}, text, message.version > 1 && element("small", {}, " (edited)")),
     file && fileCard(file),
-    reactionChips(chat, reactions),
-    toolbar(chat, room, message));
-  row.dataset.seq = message.message_seq;
+    !isReply && reactionChips(chat, chat.reactions(room, seq)),
+    chat.place.kind !== "thread" && threadLink(chat, room, seq),
+    toolbar(chat, room, message, isReply));
+  Object.assign(row.dataset, { seq, channel: message.channel });
+  row.classList.toggle("linked", chat.place.kind === "message" && chat.place.value === seq);
   return row;
 }
 
-export function messageList(chat, room) {
-  const reactions = new Map(); // by the seq of their message
-  for (const reaction of chat.reactions(room)) {
-    const { seq } = reaction.payload;
-    reactions.set(seq, [...(reactions.get(seq) ?? []), reaction]);
-  }
+/** It leads to the thread also when the thread's message is deleted. */
+function noticeRow(chat, room, { message_seq, payload }) {
+  return element("p.notice", { id: `message-${message_seq}` },
+    element("a", { href: linkTo(room, "thread", payload.thread) }, "A thread has begun."),
+    threadLink(chat, room, payload.thread));
+}
 
-  let start = `This is the beginning of ${room.name}.`;
-  if (chat.hasOlder(room)) start = chat.isOffline ? "Older messages are not on this device." : "Loading…";
-  const rows = [element("p.start", {}, start)];
+function messageRows(chat, room, messages) {
+  const rows = [];
   let previous;
-  for (const message of chat.messages(room)) {
+  for (const message of messages) {
     const isNewDay = !previous || dayOf(previous) !== dayOf(message);
     if (isNewDay) rows.push(element("p.day", {}, isToday(message) ? "Today" : dayOf(message)));
     const continues = previous?.from_uid === message.from_uid && message.timestamp - previous.timestamp < GROUP_TIME;
-    rows.push(messageRow(chat, room, message, reactions.get(message.message_seq) ?? [], isNewDay || !continues));
+    if (message.payload.thread) rows.push(noticeRow(chat, room, message));
+    else rows.push(messageRow(chat, room, message, isNewDay || !continues));
     previous = message;
   }
   return rows;
+}
+
+export function messageList(chat, room) {
+  const { shown, channel, place } = chat;
+  const note = (text) => element("p.start", {}, text);
+  const missing = note(chat.isOffline ? "Older messages are not on this device." : "Loading…");
+  if (!shown) return [missing];
+
+  const rows = messageRows(chat, room, shown);
+  const isComplete = chat.hasOlder(channel) === false;
+  if (!place.kind) return [isComplete ? note(`This is the beginning of ${room.name}.`) : missing, ...rows];
+  if (place.kind !== "thread") return shown.length > 0 ? rows : [note("There are no messages here.")];
+  return [
+    ...(shown.length > 0 ? rows.slice(1) : [note("The message was deleted.")]),
+    isComplete ? note("Replies") : missing,
+    ...messageRows(chat, room, chat.messages(channel)),
+  ];
+}
+
+/** The ways on from a thread, a date or a link. */
+export function placeLinks(chat, room) {
+  const { shown = [], place } = chat;
+  const link = (id, href, text) => element("a", { id, href }, text);
+  if (!place.kind) return [];
+  const latest = link("latest", `#${room.id}`, "Latest messages");
+  if (place.kind === "thread") return [link("context", linkTo(room, "message", place.value), "In the room"), latest];
+  if (shown.length === 0) return [latest];
+  return [
+    link("earlier", linkTo(room, "before", shown[0].message_seq), "Earlier"),
+    link("later", linkTo(room, "after", shown.at(-1).message_seq), "Later"),
+    latest,
+  ];
 }
 
 /** What the user has written, and what is not stored yet. */
