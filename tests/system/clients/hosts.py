@@ -278,6 +278,18 @@ def test_a_shared_http_client_follows_no_hint():
     assert len(hosts) == 1
 
 
+def test_a_body_does_not_wait_for_the_acknowledgement_of_its_headers():
+    options = []
+
+    def note(response):
+        connected = response.extensions["network_stream"].get_extra_info("socket")
+        options.append(connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY))
+
+    with lethe.Client(SERVER, http_client=lambda: httpx.Client(event_hooks={"response": [note]})) as client:
+        client.channel("9/no-delay")
+    assert options and all(options), options
+
+
 def test_proxy_variables_are_ignored_and_retries_are_logged():
     os.environ["http_proxy"] = os.environ["all_proxy"] = f"http://{NO_SERVER}"
     os.environ.pop("no_proxy", None)

@@ -78,7 +78,10 @@ class Exchange:
         """Learns the socket of a new connection, from the `trace` extension of httpx."""
         is_connected = event.endswith(("connect_tcp.complete", "start_tls.complete"))
         if is_connected and self.connection and self.connection.is_ours:
-            self.connection.socket = info["return_value"].get_extra_info("socket")
+            self.connection.socket = connected = info["return_value"].get_extra_info("socket")
+            # httpx writes the headers and the body separately. In its old versions, the body would wait 40 ms.
+            with contextlib.suppress(OSError, AttributeError):  # a transport of the caller may have no TCP socket
+                connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if self.is_aborted:
             self.abort()
 
