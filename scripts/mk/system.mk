@@ -59,6 +59,10 @@ assistant-check: all ## test the example assistant, over HTTP and in headless Ch
 chat-check: $(BUILD)/bin/lethed $(if $(shell command -v esbuild),chat-client) ## attack the gateway of the example team chat, and use its page in Chromium (T=name)
 	$(Q)$(RUN_SUITE).system.clients.chat $(T)
 
+.PHONY: chat-screens
+chat-screens: $(BUILD)/bin/lethed $(if $(shell command -v esbuild),chat-client) ## count the requests and bytes of each screen of the team chat, in a large room
+	$(Q)$(RUN_SUITE).system.clients.chat_screens
+
 .PHONY: ui-check
 ui-check: $(BUILD)/bin/lethed ## test the status page in headless Chromium (T=word, SHOTS=folder for screenshots)
 	$(Q)$(RUN_SUITE).system.ui.run $(T)

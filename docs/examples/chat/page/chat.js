@@ -8,7 +8,7 @@ import { AlreadyDeleted, Client, Denied, NotFound, markRead, messagesOf, openFil
 /** How many messages of each room the device keeps, and how many it loads at once. */
 const PAGE = 30;
 /** How many reactions come with a message, and how many more with a click. */
-const FIRST_REACTIONS = 8;
+const FIRST_REACTIONS = 6;
 const MORE_REACTIONS = 100;
 /** The reactions and threads of this many messages above and below the middle of the screen are kept up to date. */
 const NEARBY = 45;

@@ -134,10 +134,11 @@ function messageRow(chat, room, message, hasHeading) {
 }
 
 /** It leads to the thread also when the thread's message is deleted. */
-function noticeRow(chat, room, { message_seq, payload }) {
+function noticeRow(chat, room, { message_seq, payload }, messages) {
+  const isMessageShown = messages.some((one) => one.message_seq === payload.thread);
   return element("p.notice", { id: `message-${message_seq}` },
     element("a", { href: linkTo(room, "thread", payload.thread) }, "A thread has begun."),
-    threadLink(chat, room, payload.thread));
+    !isMessageShown && threadLink(chat, room, payload.thread));
 }
 
 function messageRows(chat, room, messages) {
@@ -147,7 +148,7 @@ function messageRows(chat, room, messages) {
     const isNewDay = !previous || dayOf(previous) !== dayOf(message);
     if (isNewDay) rows.push(element("p.day", {}, isToday(message) ? "Today" : dayOf(message)));
     const continues = previous?.from_uid === message.from_uid && message.timestamp - previous.timestamp < GROUP_TIME;
-    if (message.payload.thread) rows.push(noticeRow(chat, room, message));
+    if (message.payload.thread) rows.push(noticeRow(chat, room, message, messages));
     else rows.push(messageRow(chat, room, message, isNewDay || !continues));
     previous = message;
   }
