@@ -48,6 +48,7 @@ test-all: ## a quarter of an hour: install more tools, and run the tests of CI t
 	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: -j$(JOBS) mutant-programs" \
 	    --then cluster \
 	    -- alerts-check ui-check assistant-check "clients-check PLACES=chromium" readme-check demo-check chat-check \
+	       chat-screens \
 	    -- "year DAYS=30 SEED=1" ops-check proxy-check files-check man-check \
 	    -- guide-check "fuzz-live LIVE_SECONDS=6" prosody-check formats-check certificates-check install-check valgrind \
 	    -- forwarded-check recovery-check \

@@ -1,7 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What each screen of the team chat costs in a large room: its requests to Lethe, and their bytes in both directions.
-
-With FULL=1, the room has 50,000 messages, 25,000 reactions and 8,000 replies. Otherwise it has a fifth of them."""
+"""What each screen of the team chat costs in a large room: its requests to Lethe, and their bytes in both directions."""
 import collections
 import contextlib
 import dataclasses
@@ -23,12 +21,13 @@ from tests.lib.programs import CLIENT_PYTHON
 from tests.system.ui.run import Browser, shows, soon
 
 from .chat import ADD_USERS, EXAMPLE, EYES, User, need_example, running, see_the_form, sign_in
-from .drivers import IS_FULL, need
+from .drivers import need
 
 MAX_REQUESTS, MAX_BYTES = 5, 100_000
-MESSAGES, REACTIONS, REPLIES = (count if IS_FULL else count // 5 for count in (50_000, 25_000, 8_000))
+MESSAGES, REACTIONS, REPLIES = 50_000, 25_000, 8_000
 DAY = 86_400_000
 SEED = 1
+SCROLL_DOWN = "document.querySelector('#messages').scrollTop = 1e6"
 SCROLL_UP = "document.querySelector('#messages').scrollTop = 0"
 CHOOSE_DATE = "Object.assign(document.querySelector('#date'), {value: arguments[0]}).dispatchEvent(new Event('change'))"
 
@@ -86,11 +85,12 @@ def fill(node, room):
     chance, now = random.Random(SEED), int(time.time() * 1000)
     busy, liked, debated = MESSAGES // 12, MESSAGES // 2, MESSAGES // 3
     page = [*range(busy - 20, busy + 30)]
-    reactions = page * 12 + [liked] * (REACTIONS // 10) + [MESSAGES]
-    reactions += chance.choices(range(1, MESSAGES), k=REACTIONS - len(reactions))
-    replies = page + [debated] * (REPLIES // 10) + [MESSAGES]
+    replies = page + [debated] * (REPLIES // 10)
     replies += chance.choices(chance.sample(range(1, MESSAGES), REPLIES // 5), k=REPLIES - len(replies))
     notices = {seq: MESSAGES + number for number, seq in enumerate(sorted(set(replies)), 1)}
+    latest = range(MESSAGES + len(notices) + 1, MESSAGES + len(notices) + 201)
+    reactions = [*page, *latest[20:110], latest[-1]] * 12 + [liked] * (REACTIONS // 10)
+    reactions += chance.choices(range(1, MESSAGES), k=REACTIONS - len(reactions))
 
     def message(channel_type, suffix, payload, **members):
         sender, key = f"user-{chance.randrange(500):016x}", chance.randbytes(16).hex()
@@ -105,7 +105,7 @@ def fill(node, room):
         for seq in range(1, MESSAGES + 1)
     ]
     messages += [message(2, "", {"thread": seq}, from_uid="chat") for seq in notices]
-    messages += [message(2, "", {"text": text(f"latest {number}")}) for number in range(100)]
+    messages += [message(2, "", {"text": text(f"latest {number}")}) for number in range(len(latest))]
     messages += [message(3, f".{seq}", {"emoji": EYES}) for seq in reactions]
     messages += [message(4, f".{seq}", {"text": text("reply"), "notice": notices[seq]}) for seq in replies]
     for at in range(0, len(messages), 1000):
@@ -116,10 +116,13 @@ def fill(node, room):
 
 
 def cost_of(exchanges, earlier):
-    """Leaves out the consumer of the feed, and the heartbeat: a sync that only repeats what a long poll has asked."""
-    polled, costs = [one.positions() for one in earlier if "wait=" in one.target], []
+    """Leaves out the consumer of the feed, and the heartbeat: a sync that only repeats what a long poll has asked.
+
+    earlier: the exchanges before the screen. Their heartbeat can go on until its first request."""
+    polled, costs = [one.positions() for one in earlier if "wait=" in one.target][-1:], []
     for one in exchanges:
         if not one.target.startswith(("/v1/changes", "/v1/consumers/")) and one.positions() not in polled:
+            polled = polled if costs else []
             costs.append(one)
         if "wait=" in one.target:
             polled.append(one.positions())
@@ -152,7 +155,7 @@ def test_each_screen_of_a_large_room_is_cheap():
             shows(browser, selector, *texts)
 
             def is_waiting():
-                costs = cost_of(exchanges[starts[-1][1] :], [] if "reload" in name else exchanges[: starts[-1][1]])
+                costs = cost_of(exchanges[starts[-1][1] :], exchanges[: starts[-1][1]])
                 return costs and "wait=" in costs[-1].target
 
             retry(is_waiting, 60, f"the long poll of {name}")
@@ -161,9 +164,12 @@ def test_each_screen_of_a_large_room_is_cheap():
             screen(name, selector, texts, browser.run, "location.hash = arguments[0]", room + place)
             screen(f"{name}, after a reload", selector, texts, browser.call, "POST", "/refresh", {})
 
-        screen("the inbox", "#inbox", ["latest 99:"], sign_in, browser)
-        visit("the latest messages", "", "#messages", "latest 99:")
-        screen("scrolling up", "#messages", ["latest 40:"], browser.run, SCROLL_UP)
+        screen("the inbox", "#inbox", ["latest 199:"], sign_in, browser)
+        visit("the latest messages", "", "#messages", "latest 199:")
+        for number in range(1, 6):  # from the third page on, each message has 12 reactions
+            oldest = f"latest {170 - 30 * number}:"
+            screen(f"scrolling up, page {number}", "#messages", [oldest], browser.run, SCROLL_UP)
+        screen("scrolling down", "#messages article:last-child", [EYES], browser.run, SCROLL_DOWN)
         heading = f"{day:%b} {day.day}, {day.year}"
         screen("a date, 11 months back", "#messages", [heading, EYES], browser.run, CHOOSE_DATE, str(day))
         soon(browser, "the day comes first", "return document.querySelectorAll('.day')[0].offsetTop < 50")
@@ -175,7 +181,7 @@ def test_each_screen_of_a_large_room_is_cheap():
 
         is_cheap = True
         for (name, start), (_, end) in zip(starts, [*starts[1:], (None, len(exchanges))]):
-            costs = cost_of(exchanges[start:end], [] if "reload" in name else exchanges[:start])
+            costs = cost_of(exchanges[start:end], exchanges[:start])
             size = sum(one.size for one in costs)
             print(f"     {len(costs)} requests, {size / 1000:5.1f} kB: {name}", flush=True)
             is_cheap &= len(costs) <= MAX_REQUESTS and size <= MAX_BYTES

@@ -605,7 +605,9 @@ class AsyncClient:
 
     async def retention(self, channel: str) -> ChannelRetention:
         """Returns the channel's own limits, and those `in_force` with the source of each."""
-        limits: ChannelRetention = await self._net.read(Request("GET", path_of(channel) + "/retention", expect="max_age"))
+        limits: ChannelRetention = await self._net.read(
+            Request("GET", path_of(channel) + "/retention", expect="max_age")
+        )
         return limits
 
     async def set_retention(

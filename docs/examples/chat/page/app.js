@@ -112,17 +112,17 @@ const followScrolling = handler(async () => {
   const { room, channel, place } = chat;
   if (!room || !isLive() || isPressed()) return; // during a press, the list can be out of date
   const list = $("messages");
-  if (!place.kind) {
-    const middle = list.scrollTop + list.clientHeight / 2;
-    const row = [...list.querySelectorAll("article")].find((one) => one.offsetTop > middle);
-    chat.lookAt(row && !isAtEnd ? Number(row.dataset.seq) : Infinity);
-    if (isAtEnd && !document.hidden && chat.unread(room) > 0) await chat.markRead(room);
-  }
+  const isVisible = ({ offsetTop, offsetHeight }) =>
+    offsetTop + offsetHeight > list.scrollTop && offsetTop < list.scrollTop + list.clientHeight;
+  const seqs = [...list.querySelectorAll("[data-seq]")].filter(isVisible).map((row) => Number(row.dataset.seq));
+  const wantsOlder = !chat.isOffline && list.scrollTop < NEAR && chat.hasOlder(channel);
+  if (!place.kind && !wantsOlder && seqs.length > 0) chat.lookAt(seqs[0], seqs.at(-1));
+  if (!place.kind && isAtEnd && !document.hidden && chat.unread(room) > 0) await chat.markRead(room);
 
-  if (isLoading || chat.isOffline || list.scrollTop >= NEAR || !chat.hasOlder(channel)) return;
+  if (isLoading || !wantsOlder) return;
   isLoading = true;
   try {
-    await chat.loadOlder(channel);
+    await chat.loadOlder(channel, seqs.at(-1) ?? Infinity);
   } finally {
     isLoading = false;
   }

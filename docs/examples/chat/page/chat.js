@@ -10,10 +10,11 @@ const PAGE = 30;
 /** How many reactions come with a message, and how many more with a click. */
 const FIRST_REACTIONS = 6;
 const MORE_REACTIONS = 100;
-/** The reactions and threads of this many messages above and below the middle of the screen are kept up to date. */
-const NEARBY = 45;
+/** The reactions and threads of this many messages above and below the screen are kept up to date too. */
+const MARGIN = 10;
 /** How many seqs before its message a link begins. */
 const CONTEXT = 10;
+const ALL_SEQS = { from: 0, to: Infinity };
 const HEARTBEAT = 5000;
 const RECONNECT_PAUSE = 2000;
 /** What sealing adds to the size of a file. */
@@ -85,8 +86,8 @@ export class Chat {
   #attached = new Map();
   /** The place for which they were made. */
   #attachedPlace;
-  /** The seq in the middle of the screen. */
-  #focus = Infinity;
+  /** The seqs that count as near the screen. */
+  #near = ALL_SEQS;
   /** The messages that were read for the place, and the position that the copy of their room had before that. */
   #excerpt;
   #cache = {
@@ -184,21 +185,21 @@ export class Chat {
     const left = this.room;
     this.place = place;
     this.#excerpt = undefined;
-    this.#focus = Infinity;
+    this.#near = ALL_SEQS;
     this.#watch?.close(); // `run` begins again
     if (left) await trim(this.#cache, messageChannel(left), PAGE); // drops what the user has scrolled to
   }
 
-  /** Says which of the latest messages is in the middle of the screen. */
-  lookAt(seq) {
-    if (Math.abs(this.#indexOf(seq) - this.#indexOf(this.#focus)) < PAGE / 2) return;
-    const before = String([...this.#wantedCopies().keys()]);
-    this.#focus = seq;
-    if (String([...this.#wantedCopies().keys()]) !== before) this.#watch?.close();
-  }
+  /** Says which of the latest messages are the first and the last on the screen. */
+  lookAt(firstSeq, lastSeq) {
+    const seqs = this.shown.map((one) => one.message_seq);
+    const { from, to } = this.#near;
+    const passed = seqs.filter((seq) => from <= seq && seq < firstSeq).length;
+    if (from <= firstSeq && lastSeq <= to && passed <= 2 * PAGE) return;
 
-  #indexOf(seq) {
-    return (this.shown ?? []).filter((one) => one.message_seq < seq).length;
+    const [before, after] = [seqs.filter((seq) => seq < firstSeq), seqs.filter((seq) => seq > lastSeq)];
+    this.#near = { from: before.at(-MARGIN) ?? 0, to: after[MARGIN] ?? Infinity };
+    this.#watch?.close();
   }
 
   /** Returns how many messages each copy is to keep, by channel. */
@@ -208,8 +209,8 @@ export class Chat {
     if (!room || !this.#isCurrent) return wanted;
     if (place.kind === "thread") return wanted.set(this.channel, PAGE).set(reactionChannel(room, place.value), PAGE);
 
-    const middle = this.#indexOf(this.#focus);
-    for (const { message_seq, payload } of (this.shown ?? []).slice(Math.max(middle - NEARBY, 0), middle + NEARBY)) {
+    for (const { message_seq, payload } of this.shown ?? []) {
+      if (message_seq < this.#near.from || message_seq > this.#near.to) continue;
       wanted.set(threadChannel(room, payload.thread ?? message_seq), 1);
       if (!payload.thread) wanted.set(reactionChannel(room, message_seq), FIRST_REACTIONS);
     }
@@ -296,10 +297,16 @@ export class Chat {
     if (this.unread(room) !== unread) this.#onChange();
   }
 
-  async loadOlder(channel) {
+  /** lastSeq: of the last message on the screen. */
+  async loadOlder(channel, lastSeq) {
+    const { place } = this;
     await lethe.loadOlder(this.#cache, channel, { limit: PAGE });
+    if (isRoom(channel) && this.place === place) {
+      const after = this.messages(channel).filter((one) => one.message_seq > lastSeq);
+      this.#near = { from: 0, to: after[MARGIN]?.message_seq ?? Infinity };
+      this.#watch?.close(); // `run` begins again, with their reactions and threads
+    }
     this.#onChange();
-    if (isRoom(channel)) this.#watch?.close(); // `run` begins again, with their reactions and threads
   }
 
   async loadMoreReactions(room, seq) {

@@ -136,9 +136,11 @@ function messageRow(chat, room, message, hasHeading) {
 /** It leads to the thread also when the thread's message is deleted. */
 function noticeRow(chat, room, { message_seq, payload }, messages) {
   const isMessageShown = messages.some((one) => one.message_seq === payload.thread);
-  return element("p.notice", { id: `message-${message_seq}` },
+  const row = element("p.notice", { id: `message-${message_seq}` },
     element("a", { href: linkTo(room, "thread", payload.thread) }, "A thread has begun."),
     !isMessageShown && threadLink(chat, room, payload.thread));
+  row.dataset.seq = message_seq;
+  return row;
 }
 
 function messageRows(chat, room, messages) {
