@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What each screen of the team chat costs in a large room: its requests to Lethe, and their bytes in both directions."""
+"""What each screen of the team chat costs in a large room: requests to Lethe, and their bytes in both directions."""
 import collections
 import contextlib
 import dataclasses
