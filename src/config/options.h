@@ -126,7 +126,7 @@ struct config_list {
     NODE(delete_log_max_records, "delete_log.max_records", NUMBER, 1000000, 1, 1000000000, "records", RELOAD, \
       "Number of records in a slot above which the oldest records of expiries and edits are removed early. The records of deletes that clients have requested stay. A replica that has missed a removed record needs a full copy of the slot.") \
     NODE(erase_deadline_ms, "erasure.deadline", TIME, 24 * CONFIG_HOUR_MS, 1000, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
-      "Maximum time from a delete to the end of its purge. The purge starts after half of this time, so that it has the other half to finish. A shorter time causes more disk writes.") \
+      "Maximum time from a delete to the end of its purge. The purge starts after 50 to 70 % of this time: the longer the last one took, the earlier. A shorter time causes more disk writes.") \
     NODE(dedup_window_ms, "dedup.window", TIME, 24 * CONFIG_HOUR_MS, CONFIG_HOUR_MS, 365 * CONFIG_DAY_MS, "", RELOAD, \
       "How long a client_msg_no is remembered. Within this time, a retry gets the result of the first send. A later retry stores the message again.") \
     NODE(memory_bytes, "storage.memory_bytes", SIZE, 0, 0, 1024 * CONFIG_GIB, "", RESTART, \

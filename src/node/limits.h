@@ -3,6 +3,10 @@
 #ifndef NODE_LIMITS_H
 #define NODE_LIMITS_H
 
+#include <stdint.h>
+
+#include "base/check.h"
+
 enum {
     /* a turn of the loop */
     NODE_TICKS_MAX = 3,           /* ticks per turn; after a longer pause the other ticks are skipped */
@@ -93,6 +97,7 @@ enum {
     NODE_PURGE_SNAPSHOT_MS = 50,        /* interval at which a purge checks whether older snapshots are closed */
     NODE_PURGE_GATHER_MS = 2000,        /* an urgent purge waits this long for erasures that are still running */
     NODE_PURGE_PRIORITY_MS = 10000,     /* longest time that a routine pass has priority over an urgent one */
+    NODE_PURGE_LONG_WAIT_MS = 1000,     /* a longer wait for a snapshot shows a backup, a copy or a check */
     NODE_PURGE_PAUSE_MS = 60000,        /* pause after a purge has failed */
     NODE_PURGE_DROPPED_MS = 60000,      /* the messages of a removed replica are purged after this time */
     NODE_PURGE_UNDATED_MS = 60000,      /* deletes of unknown age are purged after this time */
@@ -107,5 +112,11 @@ enum {
     NODE_JOB_STEP_DELETES = 1000, /* most messages that a delete job deletes in one step */
     NODE_JOB_STEP_ROWS = 20000    /* most rows that a delete job reads in one step to find those messages */
 };
+
+/* Returns how long a routine purge can wait for a snapshot and still meet its deadline. A session ends after that. */
+static inline uint64_t node_snapshot_max_ms(uint64_t erase_deadline_ms)
+{
+    return MAX(erase_deadline_ms / 4, (uint64_t)NODE_CATCHUP_STALL_MS);
+}
 
 #endif

@@ -142,6 +142,5 @@ void store_purge_set_range(struct store_purge_range *range, struct bytes start, 
 /* Exchanges the key ranges of two purges, and nothing else. It serves to replace a purge's ranges by a list that was
  * built in a temporary purge. */
 void store_purge_swap_ranges(struct store_purge *purge, struct store_purge *other);
-void store_purge_free_snapshot(struct store_purge *purge); /* if it has one */
 
 #endif

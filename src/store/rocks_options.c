@@ -38,6 +38,9 @@
  *
  * avoid_flush_during_shutdown is on, or the empty writes of rocks_failure.c would make the close flush.
  *
+ * periodic_compaction_seconds is a week for the delete log, whose removed records no purge looks for. For `default`,
+ * it and ttl are off: they would rewrite the whole store again and again, and purges remove all that must go.
+ *
  * db_host_id is empty, or each table would contain the host name. */
 #include "store/forgotten.h"
 #include "store/rocks_options.h"
@@ -96,15 +99,12 @@ enum { LEVEL0_FILES = 8, LEVEL0_EXTRA_FILES_TO_SLOW = 16, LEVEL0_EXTRA_FILES_TO_
  * even with few files. So the limit must be larger than a level 0 of full memtables. */
 enum { LEVEL_BASE_LEAST_BYTES = 256 << 20 };
 
-/* Target sizes of tables. A purge compacts a table down from each level, and each such compaction rewrites about ten
- * times the table's size. So the tables of the first two levels below level 0 are small. Each further level has
- * tables TABLE_FACTOR times larger, which limits their number. */
-enum { TABLE_LEAST_BYTES = 2 << 20, TABLE_FACTOR = 4 };
-enum { OVERLAP_BYTES = 25 * TABLE_LEAST_BYTES }; /* RocksDB's default */
-
-/* The size limit for the level below level 0 in the delete log. Each flush adds a table to level 0, often with only a
- * few records, so merging these tables into the next level must be cheap. */
-enum { DELETE_LOG_BASE_BYTES = 4 << 20 };
+/* The sizes for the delete log. Each flush adds a table to level 0, often with only a few records, so merging these
+ * tables into the next level must be cheap. The overlap is RocksDB's default. */
+static const struct rocks_levels delete_log_levels = {
+    .base_bytes = 4 << 20, .table_bytes = 2 << 20, .overlap_bytes = 50 << 20};
+/* From its third level on, each level of the delete log has tables that are this many times larger. */
+enum { DELETE_LOG_TABLE_FACTOR = 4 };
 
 /* One for each column family, so that the short flush of the delete log does not wait for a long one of messages. */
 enum { FLUSH_THREADS = ROCKS_COLUMN_FAMILIES };
@@ -228,7 +228,6 @@ static void set_levels(rocksdb_options_t *options, struct rocks_levels sizes)
     rocksdb_options_set_level0_slowdown_writes_trigger(options, LEVEL0_FILES + LEVEL0_EXTRA_FILES_TO_SLOW);
     rocksdb_options_set_level0_stop_writes_trigger(options, LEVEL0_FILES + LEVEL0_EXTRA_FILES_TO_STOP);
     rocksdb_options_set_target_file_size_base(options, sizes.table_bytes);
-    rocksdb_options_set_target_file_size_multiplier(options, (int)sizes.table_factor);
     rocksdb_options_set_max_compaction_bytes(options, sizes.overlap_bytes);
 }
 
@@ -271,9 +270,8 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
      * memtable. */
     ret->levels_for_writes =
         (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
-                              .table_bytes = TABLE_LEAST_BYTES,
-                              .table_factor = TABLE_FACTOR,
-                              .overlap_bytes = OVERLAP_BYTES};
+                              .table_bytes = ROCKS_TABLE_LEAST_BYTES,
+                              .overlap_bytes = ROCKS_WRITE_OVERLAP_TABLES * ROCKS_TABLE_LEAST_BYTES};
     ret->column_families[ROCKS_DEFAULT] = column_family_new(ret, write_buffer_bytes, ret->levels_for_writes);
 
     /* An iterator holds a block of each file in level 0, and with the largest messages a block has a megabyte. If those
@@ -284,10 +282,9 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
         rocksdb_options_set_level0_stop_writes_trigger(ret->column_families[ROCKS_DEFAULT], FEW_FILES_TO_STOP);
     }
 
-    struct rocks_levels small_levels = ret->levels_for_writes;
-    small_levels.base_bytes = DELETE_LOG_BASE_BYTES;
-    ret->column_families[ROCKS_DELETE_LOG] = column_family_new(ret, options->memtable_bytes / 12, small_levels);
-    return OK;
+    ret->column_families[ROCKS_DELETE_LOG] = column_family_new(ret, options->memtable_bytes / 12, delete_log_levels);
+    rocksdb_options_set_target_file_size_multiplier(ret->column_families[ROCKS_DELETE_LOG], DELETE_LOG_TABLE_FACTOR);
+    return add_options("periodic_compaction_seconds=0;ttl=0;", &ret->column_families[ROCKS_DEFAULT], why);
 }
 
 enum err rocks_options_keep_wal(struct rocks_options *options, uint64_t wal_bytes, struct why *why)

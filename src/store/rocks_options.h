@@ -20,10 +20,12 @@ extern const char *const rocks_column_family_names[ROCKS_COLUMN_FAMILIES];
 /* The sizes of levels and tables. RocksDB can change them while it runs; see rocks_levels.c. */
 struct rocks_levels {
     uint64_t base_bytes;    /* the limit of the level below level 0 */
-    uint64_t table_bytes;   /* the size of the tables in the first two levels below level 0 */
-    uint64_t table_factor;  /* each further level has tables that are this many times larger */
+    uint64_t table_bytes;   /* the size of the tables below level 0 */
     uint64_t overlap_bytes; /* a new table ends when it overlaps this much of the next level */
 };
+
+/* The size of tables in a small store, and how many tables of the next level one may overlap while writes are many. */
+enum { ROCKS_TABLE_LEAST_BYTES = 1 << 20, ROCKS_WRITE_OVERLAP_TABLES = 4 };
 
 struct rocks_options {
     rocksdb_cache_t *cache;                                    /* owned */

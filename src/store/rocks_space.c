@@ -299,6 +299,7 @@ void rocks_space_init(struct rocks_space *space)
 
 enum err rocks_space_start(struct rocks *rocks, struct why *why)
 {
+    rocks_levels_update(rocks); /* the first compactions of a large store must not write the smallest tables */
     rocks_update_auto_compactions(rocks);
     enum err err = thread_start(&rocks->space.thread, "lethe-space", watch_free_space, rocks);
     return err == OK ? OK : why_set(why, err, "cannot start a thread");

@@ -545,6 +545,23 @@ static enum step do_slow_reads(struct world *world, const struct words *words)
     return STEP_OK;
 }
 
+/* slow-purge N MS: a purge takes this long for each range that it rewrites. */
+static enum step do_slow_purge(struct world *world, const struct words *words)
+{
+    SEAT(machine)
+    return words->words_count > 2 && word_to_number(words->word[2], &machine->purge_ms) ? STEP_OK : STEP_UNKNOWN;
+}
+
+/* snapshot N [close=1]: a long reader, such as a backup, replaces its snapshot by a new one, or ends. */
+static enum step do_snapshot(struct world *world, const struct words *words)
+{
+    LIVE(machine)
+    if (machine->snapshot != NULL)
+        store_snapshot_free(machine->store, machine->snapshot);
+    machine->snapshot = words_number(words, "close", 0) != 0 ? NULL : store_snapshot_new(machine->store);
+    return STEP_OK;
+}
+
 /* fail-write|fail-sync N present|absent [n=1], fail-promise|fail-read N [n=1]: the n-th
  * operation from now on fails, and all later ones until the node is started again. */
 static enum step do_fail(struct world *world, const struct words *words)
@@ -626,6 +643,8 @@ static const struct {
     {"unstall", do_stall},
     {"slow", do_slow},
     {"slow-reads", do_slow_reads},
+    {"slow-purge", do_slow_purge},
+    {"snapshot", do_snapshot},
     {"fail-write", do_fail},
     {"fail-sync", do_fail},
     {"fail-promise", do_fail},

@@ -101,7 +101,7 @@ static void heal_machines(struct world *world, const bool in[WORLD_NODES_MAX + 1
         if (!in[id])
             continue;
         machine->is_paused = machine->is_disk_stalled = machine->is_background_stalled = false;
-        machine->slow_ms = machine->read_ms = 0; /* the cache stays too small */
+        machine->slow_ms = machine->purge_ms = machine->read_ms = 0; /* the cache stays too small */
         machine->uplink_bytes_per_ms = machine->cpu_us_per_byte = 0;
         machine->are_reads_stalled = false;
         memset(machine->read_due_us, 0, sizeof(machine->read_due_us));

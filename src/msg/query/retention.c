@@ -512,7 +512,7 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
 
     /* Even after an error, the messages collected so far have expired and can be deleted. */
     if (walk.must_delete_now && walk.expired_seqs.count > 0)
-        add_delete(checker, result, walk.expired_seqs.items, walk.expired_seqs.count, "ttl");
+        add_delete(checker, result, walk.expired_seqs.items, walk.expired_seqs.count, DELETE_REASON_TTL);
 
     /* The command may leave some messages, so check the channel again at once: ttl_from_ms serves as a due time in the
      * past. */

@@ -11,7 +11,8 @@
  *
  * Sending all chunks is not yet success. A session succeeds when the Raft core no longer tracks it and the peer's match
  * index is at least T. It fails if the peer is silent for 10 s or gets no further for an hour, if the disk has no space
- * for the log that it keeps (sender_unpin), before it makes a purge late (session_max_ms), and on errors of the store.
+ * for the log that it keeps (sender_unpin), before it makes a purge late (node_snapshot_max_ms), and on errors of the
+ * store.
  * The peer then receives STOP, and the core tries again later. The rate of writes sets no limit, because the next
  * session would meet the same one.
  *
@@ -809,13 +810,6 @@ static void replay_tick(struct replay *replay)
         replay_free(replay);
 }
 
-/* Returns how long a session may last. The purges of this node wait for its snapshot. A routine purge begins after half
- * of erasure.deadline, so a session may take half of the rest. */
-static uint64_t session_max_ms(const struct node *node)
-{
-    return MAX(node->options.erase_deadline_ms / 4, (uint64_t)NODE_CATCHUP_STALL_MS);
-}
-
 void sender_tick(struct node *node)
 {
     LIST_EACH (item, &node->catchup->replays)
@@ -830,7 +824,7 @@ void sender_tick(struct node *node)
             session_fail(session, ERR_TIMEOUT, "the peer fetched nothing for too long");
         else if (node->now_ms - session->advanced_ms > NODE_CATCHUP_STALL_MS)
             session_fail(session, ERR_TIMEOUT, "the peer got no further for too long");
-        else if (node->now_ms - session->started_ms > session_max_ms(node))
+        else if (node->now_ms - session->started_ms > node_snapshot_max_ms(node->options.erase_deadline_ms))
             session_fail(session, ERR_TIMEOUT, "it took too long: purges would miss erasure.deadline");
         else
             start_next_chunk(session);

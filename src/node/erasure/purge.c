@@ -47,6 +47,8 @@ struct pass {
     uint64_t began_ms;
     uint64_t began_cluster_ms;  /* the cluster time at which the parts' targets were taken */
     const char *blocked_by;     /* static string: what the pass waits for, or NULL; see api/openapi.yaml */
+    uint64_t blocked_since_ms;  /* when blocked_by became "snapshot" */
+    bool has_lost_snapshot;     /* it was keeping its snapshot, and had to free it for an urgent pass */
     uint32_t last_old_log_file; /* RENEWING: the log files up to this number must be deleted */
     uint64_t clean_ms;          /* CLEAN, SAVING: the cluster time at which the files became clean */
     struct disk_task save;
@@ -74,6 +76,7 @@ struct purge {
 
     uint64_t urgent_due_since_ms; /* since when an urgent pass is due, but waits for running erasures; 0: it does not */
     uint64_t routine_priority_until_ms; /* the routine pass has priority until a step ends at this time or later */
+    uint64_t last_routine_ms;           /* see purge_last_routine_ms */
 };
 
 typedef void pass_tick(struct node *node, struct pass *pass);
@@ -119,6 +122,8 @@ static bool waits_for_snapshot(const struct pass *pass)
 static void enter_state(struct node *node, struct pass *pass, enum pass_state next, const char *blocked_by)
 {
     assert(states[pass->state].allowed_next & 1u << next);
+    if (!waits_for_snapshot(pass))
+        pass->blocked_since_ms = node->now_ms;
     pass->state = next;
     pass->entered_ms = node->now_ms;
     pass->blocked_by = blocked_by;
@@ -144,7 +149,7 @@ static void end_pass(struct node *node, struct pass *pass)
     for (uint32_t i = 0; i < node->groups_count; i++)
         purge->slots[i].parts[pass->kind] = NULL;
     store_purge_done(&pass->table_purge);
-    pass->has_key_ranges = false;
+    pass->has_key_ranges = pass->has_lost_snapshot = false;
 
     /* A series of urgent passes could keep a routine pass paused forever. So after an urgent pass, the routine pass has
      * priority for as long as the urgent pass took, up to NODE_PURGE_PRIORITY_MS. */
@@ -323,16 +328,35 @@ static void choose_working_pass(struct node *node)
             plan_pass(node, urgent);
     }
 
-    if (urgent->state == PASS_PAUSED)
+    if (urgent->state == PASS_PAUSED) {
+        /* A snapshot of the routine pass would keep the erased rows in the tables. */
+        routine->has_lost_snapshot = routine->table_purge.keeps_snapshot;
+        store_purge_free_snapshot(&routine->table_purge);
         start_rewrite(node, urgent);
-    else if (routine->state == PASS_PAUSED)
+    } else if (routine->state == PASS_PAUSED) {
         start_rewrite(node, routine);
+    }
+}
+
+/* Called while the routine pass waits for a snapshot. A backup opens one snapshot after the other, for hours. If each
+ * step waited for one of them, the pass would hardly advance. So after a long wait, the pass keeps its own snapshot for
+ * its further steps. If urgent passes make it wait again, it then has priority for as long as it has waited. */
+static void limit_further_waits(struct node *node, struct pass *pass)
+{
+    struct purge *purge = node->purge;
+    uint64_t waited_ms = node->now_ms - pass->blocked_since_ms;
+    if (waited_ms >= NODE_PURGE_LONG_WAIT_MS)
+        pass->table_purge.keeps_snapshot = true;
+    if (pass->has_lost_snapshot)
+        purge->routine_priority_until_ms = MAX(purge->routine_priority_until_ms, node->now_ms + waited_ms);
 }
 
 /* Called in PASS_TABLES_KEPT. Calls store_purge again at intervals, until nothing keeps the old tables any more. */
 static void retry_rewrite(struct node *node, struct pass *pass)
 {
     uint64_t interval_ms = waits_for_snapshot(pass) ? NODE_PURGE_SNAPSHOT_MS : NODE_PURGE_RETRY_MS;
+    if (pass->kind == PASS_ROUTINE && waits_for_snapshot(pass))
+        limit_further_waits(node, pass);
     if (ms_in_state(node, pass) >= interval_ms)
         start_rewrite(node, pass);
 }
@@ -543,6 +567,8 @@ static void save_done(struct disk_task *task)
         }
     }
 
+    if (pass->kind == PASS_ROUTINE)
+        node->purge->last_routine_ms = MAX(node->now_ms - pass->began_ms, 1);
     STAT_ADD(node, purges_total, 1);
     log_info("node", "deleted messages purged from all files", "kind=%s slots=%" PRIu32 " ms=%" PRIu64,
              pass->kind == PASS_URGENT ? "erasure" : "routine", slots_count, node->now_ms - pass->began_ms);
@@ -575,6 +601,11 @@ void purge_tick(struct node *node)
 struct purge_slot *purge_slot_of(const struct group *group)
 {
     return &group->node->purge->slots[group->slot];
+}
+
+uint64_t purge_last_routine_ms(const struct node *node)
+{
+    return node->purge->last_routine_ms;
 }
 
 bool purge_is_saving(const struct node *node, enum pass_kind kind)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides when this node must purge a slot.
  *
- * A slot needs a purge if it has a delete or a purge marker above its purged index. A routine pass is due after half of
+ * A slot needs a purge if it has a delete or a purge marker above its purged index. A routine pass is due in time for
  * the option erasure.deadline, or at once if the disk is nearly full or range tombstones take too much memory. An
  * urgent pass is due as soon as an erasure is applied. */
 #include "node/disk/space.h"
@@ -166,14 +166,25 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     return read_marker(group, slot);
 }
 
-/* Returns the age of a delete at which a routine pass is due. That is normally half of the deadline, which leaves the
- * other half for the pass itself.
+/* Returns how long before the deadline a routine pass begins. That is enough to wait for a snapshot, to take three
+ * times as long as the last pass, and for a margin. It is at most half of the deadline, and as much if no pass has been
+ * timed since the start. */
+static uint64_t reserve_ms(const struct node *node)
+{
+    enum { SLOWDOWN = 3, MARGIN_FRACTION = 20 };
+    uint64_t deadline_ms = node->options.erase_deadline_ms, last_ms = purge_last_routine_ms(node);
+    uint64_t needed_ms = node_snapshot_max_ms(deadline_ms) + SLOWDOWN * last_ms + deadline_ms / MARGIN_FRACTION;
+    return last_ms == 0 ? deadline_ms / 2 : MIN(needed_ms, deadline_ms / 2);
+}
+
+/* Returns the age of a delete at which a routine pass is due. That is normally the deadline without the reserve.
  *
  * But upkeep/delete_log_collection.c cannot remove the records of a delete job before the job is purged. So the age is
  * at most a little more than delete_log_retention_ms, after which these records should go. */
 static uint64_t routine_age_ms(const struct node *node)
 {
-    return MIN(node->options.erase_deadline_ms / 2, node->options.delete_log_retention_ms + NODE_PURGE_UNDATED_MS);
+    uint64_t latest_ms = node->options.erase_deadline_ms - reserve_ms(node);
+    return MIN(latest_ms, node->options.delete_log_retention_ms + NODE_PURGE_UNDATED_MS);
 }
 
 bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum pass_kind kind)

@@ -79,6 +79,8 @@ struct purge_slot {
 
 /* ---- purge.c ---------------------------------------------------------------------------------- */
 struct purge_slot *purge_slot_of(const struct group *group); /* does not load the purged index */
+/* Returns how long the last routine pass took, with its waits; 0: this process has completed none. */
+uint64_t purge_last_routine_ms(const struct node *node);
 /* Whether the disk thread is writing the purged indexes of this pass. */
 bool purge_is_saving(const struct node *node, enum pass_kind kind);
 

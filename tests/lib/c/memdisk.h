@@ -90,6 +90,7 @@ uint64_t memdisk_bypassed(struct memdisk *disk);
  * not use the disk. */
 typedef void memdisk_on_leftover(struct bytes key, uint64_t version, void *arg);
 void memdisk_visit_leftovers(struct memdisk *disk, memdisk_on_leftover *visit, void *arg);
+uint64_t memdisk_rewritten_ranges(struct memdisk *disk); /* counts those in which a purge has found something */
 /* Counts the slot's removed user rows and blocks, and old rows of ended jobs, that no purge has removed from the files.
  * A row that has been stored again does not count. */
 uint32_t memdisk_count_old_names(struct memdisk *disk, uint32_t slot);

@@ -85,6 +85,7 @@ struct memdisk {
     uint64_t free_bytes, total_bytes, table_bytes;
     bool can_preallocate;          /* false: as on a file system that cannot */
     uint64_t rewritten_with_bytes; /* free when tables were last rewritten; 0: never */
+    uint64_t rewritten_ranges;     /* by all purges */
     struct leftover *leftovers;    /* owned, by seq */
     uint32_t leftovers_count, leftovers_capacity;
     struct bad_block bad;

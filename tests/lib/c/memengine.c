@@ -368,6 +368,14 @@ void memdisk_bypass_cache(struct memdisk *disk, bool bypasses)
     mutex_unlock(&disk->lock);
 }
 
+uint64_t memdisk_rewritten_ranges(struct memdisk *disk)
+{
+    mutex_lock(&disk->lock);
+    uint64_t count = disk->rewritten_ranges;
+    mutex_unlock(&disk->lock);
+    return count;
+}
+
 uint64_t memdisk_waits(struct memdisk *disk)
 {
     mutex_lock(&disk->lock);
@@ -640,18 +648,20 @@ enum { PURGE_STEPS_MAX = 100 };
 
 /* Returns what store_purge reports. A purge that takes steps pauses after each range that it rewrites, or after several
  * if it has many. All steps remove only what was there at the first call, which is the least that store_purge
- * promises. */
+ * promises. But as in RocksDB, each waits for the snapshots that are older than its own. */
 static const char *clean_ranges(struct memdisk *disk, struct store_purge *purge)
 {
     struct list *first = list_first(&disk->pins);
-    if (first != NULL && CONTAINER_OF(first, struct memdisk_pin, link)->seq < purge->snapshot_sequence)
+    if (CONTAINER_OF(first, struct memdisk_pin, link)->seq < seq_of(disk, purge->snapshot))
         return "snapshot";
 
     memdisk_mark_flushed(disk);
     for (uint32_t rewritten = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
         if (purge->takes_steps && rewritten > purge->ranges_count / PURGE_STEPS_MAX)
             return STORE_PURGE_PAUSED;
-        rewritten += clean_range(disk, &purge->ranges[purge->clean_count], purge->snapshot_sequence);
+        bool is_rewritten = clean_range(disk, &purge->ranges[purge->clean_count], purge->snapshot_sequence);
+        rewritten += is_rewritten;
+        disk->rewritten_ranges += is_rewritten;
     }
     purge->is_rewritten = true;
     return NULL;
@@ -664,13 +674,20 @@ static enum err memory_purge(struct engine *engine, struct store_purge *purge, c
     if (err != OK)
         return err;
 
+    purge->engine = engine;
+    if (purge->snapshot == NULL)
+        purge->snapshot = memory_snapshot_new(engine);
+
     mutex_lock(&disk->lock);
     bool is_damaged = disk->bad.is_there && disk->bad.is_known;
     if (!purge->is_planned)
-        purge->snapshot_sequence = disk->seq;
+        purge->snapshot_sequence = seq_of(disk, purge->snapshot);
     purge->is_planned = true;
     *ret_kept = is_damaged ? NULL : clean_ranges(disk, purge);
     mutex_unlock(&disk->lock);
+
+    if (*ret_kept == NULL || (strcmp(*ret_kept, STORE_PURGE_PAUSED) == 0 && !purge->keeps_snapshot))
+        store_purge_free_snapshot(purge);
     return is_damaged ? why_set(why, ERR_CORRUPT, "a table of messages is damaged") : OK;
 }
 

@@ -236,7 +236,10 @@ static void close_node(struct machine *machine)
     node_free(machine->node);
     machine->is_dying = false;
     msg_free(machine->msg);
+    if (machine->snapshot != NULL)
+        store_snapshot_free(machine->store, machine->snapshot);
     store_close(machine->store);
+    machine->snapshot = NULL;
     machine->node = NULL;
     machine->msg = NULL;
     machine->store = NULL;
@@ -425,10 +428,14 @@ bool machine_background(struct machine *machine)
     if (!machine->has_read[worker]) {
         memdisk_time_file_reads(machine->disk, machine->read_ms * 1000);
         memdisk_bypass_cache(machine->disk, false);
+        uint64_t ranges_before = memdisk_rewritten_ranges(machine->disk);
         node_background_run(task);
         memdisk_bypass_cache(machine->disk, true);
         machine->has_read[worker] = true;
         machine_delay_read(machine, worker);
+        uint64_t purge_us = (memdisk_rewritten_ranges(machine->disk) - ranges_before) * machine->purge_ms * 1000;
+        if (purge_us != 0)
+            machine->read_due_us[worker] = machine->world->now_us + purge_us;
     }
     if (is_due(machine, worker)) {
         machine->background[worker] = NULL; /* node_background_done may start the next one */

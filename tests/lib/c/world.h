@@ -51,6 +51,8 @@ struct machine {
     uint64_t batch_due_us; /* when the next part of the batch is complete, by the world's clock */
     uint64_t slow_ms;      /* time that each part takes */
     bool is_disk_stalled, is_background_stalled;
+    uint64_t purge_ms;               /* time that a purge takes for each range that it rewrites */
+    struct store_snapshot *snapshot; /* owned; of a long reader, such as a backup; NULL: none */
     /* machine_slow_reads. A task of a read thread runs at some time, and is reported at a later one. */
     uint64_t read_ms;
     uint64_t read_due_us[NODE_BACKGROUND_WORKERS];

@@ -132,19 +132,46 @@ START_TEST(the_metrics_count_other_deletes_after_the_purge_of_an_erasure)
 }
 END_TEST
 
-/* Whether a routine purge up to `target` would also rewrite the tables of deleted ranges. */
-static bool purge_takes_deleted_ranges(struct node *node, raft_index target)
+/* Counts the ranges of this family that a routine purge up to `target` would search, either the spots or the others. */
+static uint32_t count_ranges(struct node *node, raft_index target, enum store_family family, bool are_spots)
 {
     struct store_purge purge = {0};
     struct purge_part part = {.target = target, .scope = PURGE_ALL};
     purge_add_keys(node->store, node->msg, &part, /* max */ 100, &purge);
 
-    bool ret = false;
+    uint32_t count = 0;
     for (uint32_t i = 0; i < purge.ranges_count; i++)
-        ret |= purge.ranges[i].start.data[0] == STORE_DELETED;
+        count += purge.ranges[i].start.data[0] == family && purge.ranges[i].is_spot == are_spots;
     store_purge_done(&purge);
-    return ret;
+    return count;
 }
+
+START_TEST(small_deletes_are_spots_unless_a_retention_limit_made_them)
+{
+    const struct {
+        const char *operator_name, *reason;
+        uint64_t count;
+        bool is_spot;
+    } cases[] = {{"tester", "", POINT_DELETES_MAX - 1, true},
+                 {"tester", "", POINT_DELETES_MAX, false},
+                 {DELETE_OPERATOR_RETENTION, DELETE_REASON_TTL, 1, true},
+                 {DELETE_OPERATOR_RETENTION, "max_age", 1, false}};
+    struct world *world = test_world(/* nodes */ 1, NULL);
+    for (uint64_t i = 0; i < cases[_i].count; i++)
+        commit(world, test_append_as("bob", "room"));
+    const struct command command = {.kind = COMMAND_DELETE,
+                                    .delete_ = {.channel = test_channel("room"),
+                                                .ranges = &(struct range){1, cases[_i].count},
+                                                .ranges_count = 1,
+                                                .origin.operator_name = bytes_of_string(cases[_i].operator_name),
+                                                .origin.reason = bytes_of_string(cases[_i].reason)}};
+
+    raft_index index = commit(world, command_encode(&command));
+
+    ck_assert_uint_eq(count_ranges(world_node(world, NODE), index, STORE_MESSAGES, cases[_i].is_spot), 1);
+    world_free(world);
+}
+END_TEST
 
 START_TEST(too_many_range_tombstones_start_the_routine_purge)
 {
@@ -153,11 +180,12 @@ START_TEST(too_many_range_tombstones_start_the_routine_purge)
     struct node *node = world_node(world, NODE);
     world_run(world, PURGE_MS);
     ck_assert_uint_eq(count_leftovers(world), 1);
-    ck_assert(!purge_takes_deleted_ranges(node, other_delete));
+    ck_assert_uint_eq(count_ranges(node, other_delete, STORE_DELETED, /* are_spots */ false), 0);
 
     atomic_store(&node->store->engine->table_tombstones, node->store->table_tombstones_max + 1);
 
-    ck_assert(purge_takes_deleted_ranges(node, other_delete));
+    ck_assert_uint_eq(count_ranges(node, other_delete, STORE_DELETED, /* are_spots */ false), 1);
+    ck_assert_uint_eq(count_ranges(node, other_delete, STORE_MESSAGES, /* are_spots */ false), 1);
     world_run(world, PURGE_MS);
     ck_assert_uint_eq(count_leftovers(world), 0);
     world_free(world);
@@ -226,6 +254,7 @@ Suite *suite_erasure(void)
     TCase *loops = tcase_create("loops");
     tcase_set_timeout(loops, 60);
     tcase_add_loop_test(loops, an_erasure_with_too_many_channels_takes_the_whole_slot, 0, 4);
+    tcase_add_loop_test(loops, small_deletes_are_spots_unless_a_retention_limit_made_them, 0, 4);
     suite_add_tcase(suite, loops);
     return suite;
 }

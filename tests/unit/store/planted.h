@@ -23,5 +23,6 @@ int count_left(const struct fixture *f, const struct planted *planted);
 void write_noise(struct fixture *f, struct rng *rng, uint32_t kib);
 void set_option(struct fixture *f, const char *name, const char *value); /* of RocksDB */
 int count_tables(struct fixture *f, int level);
+extern atomic_uint manual_compactions; /* how many this process has begun; counted in test_selftest.c */
 
 #endif

@@ -18,6 +18,7 @@ Suite *suite_raw(void);
 Suite *suite_record(void);
 Suite *suite_rocks(void);
 Suite *suite_rows(void);
+Suite *suite_spots(void);
 Suite *suite_tables(void);
 Suite *suite_full(void);
 Suite *suite_threads(void);

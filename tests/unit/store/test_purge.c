@@ -630,6 +630,7 @@ static void flush_to_level(struct fixture *f, int level, const char *limit_bytes
 
     set_option(f, "max_bytes_for_level_base", limit_bytes);
     set_option(f, "target_file_size_base", "100000000");
+    set_option(f, "max_compaction_bytes", "100000000");
     set_option(f, "level0_file_num_compaction_trigger", "1");
     assert_ok(store_flush(f->store, &f->why));
     unit_wait_for(count_tables(f, 0) == 0);
@@ -652,6 +653,7 @@ START_TEST(an_automatic_compaction_does_not_carry_rows_away_from_a_purge)
     flush_to_level(&f, 5, "8000000");
     remove_all(&f, 3);
     store_purge_add_messages(&of_room, 3, channel_of(2, "a"), (struct range){1, MESSAGES});
+    set_option(&f, "target_file_size_base", "1048576");
     atomic_store(&rocks_of(f.store->engine)->bytes_since_purge, 0);
     unit_wait_for(strcmp(purge(&f, &of_room), "nothing") == 0);
     ck_assert_int_eq(count_some_left(&f, &gone, 100), 0);
@@ -799,6 +801,7 @@ START_TEST(the_key_of_a_range_delete_is_not_moved_to_the_last_level)
     store_remove_messages(f.batch, 15, room, 1, MESSAGES);
     write_noise(&f, &rng, 10);
     store_purge_add_messages(&of_room, 15, room, (struct range){1, MESSAGES});
+    set_option(&f, "target_file_size_base", "1048576");
     atomic_store(&rocks_of(f.store->engine)->bytes_since_purge, 0);
     unit_wait_for(strcmp(purge(&f, &of_room), "nothing") == 0);
     ck_assert_int_eq(count_some_left(&f, &name, MESSAGES), 0);

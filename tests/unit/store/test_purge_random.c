@@ -64,7 +64,12 @@ static void remove_secret(struct fixture *f, const struct secret *secret, struct
         put_payload(f, secret, TEXT("edited"));
     else
         store_remove_messages(f->batch, secret->slot, room_of(secret), seqs.start, seqs.end);
-    store_purge_add_messages(purge, secret->slot, room_of(secret), seqs);
+
+    /* Half of the payloads are purged as spots, also those under a range tombstone. A name must leave the tombstones. */
+    if (secret->kind != NAME_OF_ROOM && secret->slot % 2 == 0)
+        store_purge_add_spot(purge, secret->slot, room_of(secret), (struct range){1, 1});
+    else
+        store_purge_add_messages(purge, secret->slot, room_of(secret), seqs);
 }
 
 struct traffic {

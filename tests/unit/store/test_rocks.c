@@ -82,7 +82,8 @@ START_TEST(all_settings_are_in_force)
         "paranoid_file_checks=false",
         "force_consistency_checks=true",
         "memtable_protection_bytes_per_key=8",
-        "periodic_compaction_seconds=604800",
+        "periodic_compaction_seconds=0",
+        "ttl=0",
         "memtable_insert_with_hint_prefix_extractor=nullptr",
         "merge_operator=nullptr",
         "compaction_style=kCompactionStyleLevel",
@@ -98,7 +99,8 @@ START_TEST(all_settings_are_in_force)
     static const char *const of_table[] = {"checksum=kXXH3", "format_version=5", "whole_key_filtering=false",
                                            "partition_filters=true"};
     static const char *const of_delete_log[] = {"disable_auto_compactions=false", "max_bytes_for_level_base=4194304",
-                                                "memtable_protection_bytes_per_key=8"};
+                                                "memtable_protection_bytes_per_key=8",
+                                                "periodic_compaction_seconds=604800"};
     const struct {
         const char *head;
         const char *const *lines;

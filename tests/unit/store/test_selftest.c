@@ -9,19 +9,31 @@
 #include "store/rocks.h"
 #include "sys/file.h"
 
-enum flaw { NO_COUNTERS, NO_DELETE_COUNTER, NO_RANGE_TOMBSTONES, NO_COMPACTIONS, ONE_MANIFEST, FLAWS, NO_FLAW };
+enum flaw {
+    NO_COUNTERS,
+    NO_DELETE_COUNTER,
+    NO_RANGE_TOMBSTONES,
+    NO_COVERED_ROWS,
+    NO_COMPACTIONS,
+    ONE_MANIFEST,
+    FLAWS,
+    NO_FLAW
+};
 
 static const char *const complaints[FLAWS] = {[NO_COUNTERS] = "performance counters",
                                               [NO_DELETE_COUNTER] = "does not find a tombstone",
                                               [NO_RANGE_TOMBSTONES] = "does not find a range tombstone",
+                                              [NO_COVERED_ROWS] = "does not find a range tombstone",
                                               [NO_COMPACTIONS] = "compactions keep deleted rows",
                                               [ONE_MANIFEST] = "in the file MANIFEST-"};
 
 static _Atomic enum flaw flaw = NO_FLAW;
+atomic_uint manual_compactions;
 
 #define WRAPPED(name) __typeof__(name) __real_##name, __wrap_##name
 WRAPPED(rocksdb_perfcontext_metric);
 WRAPPED(rocks_visit_range_tombstones);
+WRAPPED(rocksdb_readoptions_set_ignore_range_deletions);
 WRAPPED(rocksdb_compact_range_cf_opt);
 WRAPPED(rocksdb_get_options_from_string);
 
@@ -38,10 +50,17 @@ enum err __wrap_rocks_visit_range_tombstones(const char *path, uint64_t bytes, r
     return flaw == NO_RANGE_TOMBSTONES ? OK : __real_rocks_visit_range_tombstones(path, bytes, visit, arg, why);
 }
 
+/* Only the search of a spot relies on a scan that obeys range tombstones. */
+void __wrap_rocksdb_readoptions_set_ignore_range_deletions(rocksdb_readoptions_t *options, unsigned char ignores)
+{
+    __real_rocksdb_readoptions_set_ignore_range_deletions(options, ignores || flaw == NO_COVERED_ROWS);
+}
+
 void __wrap_rocksdb_compact_range_cf_opt(rocksdb_t *db, rocksdb_column_family_handle_t *handle,
                                          rocksdb_compactoptions_t *options, const char *start, size_t start_len,
                                          const char *end, size_t end_len)
 {
+    atomic_fetch_add(&manual_compactions, 1);
     if (flaw != NO_COMPACTIONS)
         __real_rocksdb_compact_range_cf_opt(db, handle, options, start, start_len, end, end_len);
 }
