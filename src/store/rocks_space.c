@@ -262,6 +262,9 @@ enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, st
     if (!rocks_has_space(rocks, /* beyond the reserve */ 0))
         return rocks_fail_no_space(why);
 
+    if (cf == ROCKS_DEFAULT)
+        rocks_levels_fit_compaction(rocks, rocks_bytes_between(rocks, cf, start, end));
+
     /* Have the watching thread check the free space while the compaction runs. */
     mutex_lock(&space->lock);
     space->has_manual_compaction = true;
@@ -278,6 +281,8 @@ enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, st
         rocksdb_enable_manual_compaction(rocks->db);
     space->has_manual_compaction = space->has_aborted = false;
     mutex_unlock(&space->lock);
+
+    rocks_levels_fit_compaction(rocks, /* bytes */ 0);
     return was_aborted ? rocks_fail_no_space(why) : OK;
 }
 

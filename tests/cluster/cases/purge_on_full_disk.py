@@ -2,6 +2,8 @@
 """A compaction on a nearly full disk stops when its new tables do not fit. A purge without space waits. The node says
 so, and continues to serve reads and deletes, also after a kill that left an unfinished table on the last free bytes.
 When there is space again, it purges without a further request."""
+import contextlib
+import glob
 import json
 import os
 
@@ -51,9 +53,14 @@ def store_messages(node):
 
 
 def compaction_stops(node, disk):
-    """The compaction can begin, but its tables do not fit."""
-    disk.fill(RESERVE_BYTES + 4 * MIB)
-    job = compact(node)
+    """The compaction can begin, but its tables do not fit. The old ones are held open, as by a reader. Otherwise each
+    part of the compaction would free the space for the next."""
+    with contextlib.ExitStack() as stack:
+        for path in glob.glob(os.path.join(node.data_dir, "db/*.sst")):
+            with contextlib.suppress(FileNotFoundError):  # replaced by the first compaction, and removed just now
+                stack.enter_context(open(path, "rb"))
+        disk.fill(RESERVE_BYTES + 4 * MIB)
+        job = compact(node)
     expect(job["state"] == "failed" and "free space" in json.dumps(job), f"the compaction: {job}")
 
 
