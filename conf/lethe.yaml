@@ -152,7 +152,7 @@ delete_log:
 
 # A deleted message is unreadable at once, but its bytes stay on the disk until the node rewrites the files that contain them. That is called a purge.
 erasure:
-  # Maximum time from a delete to the end of its purge. The purge starts after half of this time, so that it has the other half to finish. A shorter time causes more disk writes.
+  # Maximum time from a delete to the end of its purge. The purge starts after 50 to 70 % of this time: the longer the last one took, the earlier. A shorter time causes more disk writes.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 1s to 3650d. Applied by a reload (SIGHUP).
   #deadline: 1d
 
