@@ -31,6 +31,10 @@ $(BUILD)/tools/slow-syncs: tests/bench/slow_syncs.c
 bench-sick: all $(BUILD)/tools/slow-syncs ## measure what a sick node, a hot channel or a full disk costs (ARGS=syncs); writes docs/benchmarks.md
 	$(Q)$(RUN_SUITE).bench.sick $(ARGS)
 
+.PHONY: bench-purges
+bench-purges: all ## count the bytes that routine purges and erasures write (ARGS=recent); writes docs/benchmarks.md
+	$(Q)$(RUN_SUITE).bench.purges $(ARGS)
+
 .PHONY: bench-restore
 bench-restore: all ## restore nine nodes in parts, and measure what each stores and sends (ARGS=--gb=10); writes docs/benchmarks.md
 	$(Q)$(RUN_SUITE).bench.restore $(ARGS)
@@ -75,5 +79,6 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-growth ARGS='--quick --seconds 1 --rounds 1 --output $(BRIEF_PAGES)/growth.md'" \
 	    "once: bench-sick ARGS='well killed --nodes 3 --only lethe --seconds 2 --output $(BRIEF_PAGES)/sick.md'" \
 	    "once: bench-sick ARGS='full-disk --rounds 1 --output $(BRIEF_PAGES)/full-disk.md'" \
+	    "once: bench-purges ARGS='--millions 0.03 --output $(BRIEF_PAGES)/purges.md'" \
 	    "once: bench-restore ARGS='--gb 0.07 --output $(BRIEF_PAGES)/restore.md'" \
 	    "once: bench-limits ARGS='--scale 0.01'"

@@ -49,7 +49,7 @@ import tempfile
 
 from tests import lib
 
-from . import chart, chat, erasure_page, erasures, restore_page, sick_page
+from . import chart, chat, erasure_page, erasures, purge_page, restore_page, sick_page
 from .nodes import Nodes, latency, machine, resident_mib, stat_of
 
 PAGE = os.path.join(lib.ROOT, "docs", "benchmarks.md")
@@ -657,6 +657,7 @@ Each of these commands measures one section, and writes this page anew:
 - `make bench-compare ARGS=--chat`: the comparison with PostgreSQL.
 - `make bench-compare ARGS=--nats`: the comparison with NATS.
 - `make bench-compare ARGS=--erasures`: the erasures.
+- `make bench-purges`: what a purge writes.
 - `make bench-compare`: the comparison with etcd, RabbitMQ and Redis.
 - `make bench-sick`: the sick node and the full disk.
 - `make bench-restore`: the restore in parts. `ARGS=--gb=10` sets its size.
@@ -701,6 +702,9 @@ def write_page(path, report):
         results += erasure_page.result_lines(report["erasures"])
         sections += erasure_page.page_lines(report["erasures"])
         origins += erasure_page.origin_lines(report["erasures"])
+    if "purges" in report:
+        sections += purge_page.page_lines(report["purges"])
+        origins += chat.origin_lines("The purges", report["purges"], f"Version: {report['purges']['versions']}")
     if "medians" in report:
         results += rates_result_lines(report)
         sections += rates_lines(report)

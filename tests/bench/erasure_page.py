@@ -8,7 +8,7 @@ from . import chat
 from .erasure_stores import ROOMS, ROOMS_OF_USER
 from .erasures import COMPARISONS, PERIOD_S, RATE
 
-PURGES_IN_DEADLINE = 2  # a routine purge is due after half of erasure.deadline
+PURGES_IN_DEADLINE = 1 / 0.7  # a short routine purge is due after 70 % of erasure.deadline
 QUIET_CHAT = ("chat_none", "chat_between", "chat_before_forget")
 
 
@@ -149,7 +149,8 @@ The table also shows two special cases:
 ABOUT_ROUTINE = "**A routine purge.** The realistic chat goes on without erasures, and one routine purge runs."
 ABOUT_ROUTINE_WITH_ERASURES = "**Both at once.** Users are erased while a routine purge runs."
 ABOUT_RATIOS = f"""\
-**Ratios.** These follow from the tables above. By default, a node runs {PURGES_IN_DEADLINE} routine purges a day."""
+**Ratios.** These follow from the tables above. By default, a node runs {PURGES_IN_DEADLINE:.1f} routine purges \
+a day."""
 
 
 def title_of(run):
@@ -231,7 +232,7 @@ def result_lines(report):
         )
     if "routine" in run:
         items.append(
-            "- After ordinary deletes and expiry, routine purges remove the bytes later. They run twice a day\n"
+            "- After ordinary deletes and expiry, routine purges remove the bytes later. They run every 17 hours\n"
             f"  by default, which here writes {routine_ratio(run):.1f} times the size of the store each day."
         )
     if not items:
