@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Formats and writes the lines of the log. Each line is built on the stack and written with one write(2), so lines of
- * several threads do not mix.
+/* Formats and writes the lines of the log. Each line is built on the stack and is never split between two calls of
+ * write(2), so lines of several threads do not mix.
  *
  * Callers pass the fields as a string `key=value key=value`. Quoted values already have the escapes of JSON, so the
  * JSON format copies them. It writes whole numbers, true and false as they are and other values as strings. From the
@@ -108,6 +108,12 @@ static const char *log_level_name(enum log_level level)
     return level_names[level];
 }
 
+/* Whether the module logs a line for each request. */
+static bool is_about_requests(const char *module)
+{
+    return strcmp(module, "audit") == 0 || strcmp(module, "access") == 0;
+}
+
 bool log_is_on(enum log_level level, const char *module)
 {
     /* A module's own level takes precedence. A lower number is more severe: error < warn < info < debug. */
@@ -121,7 +127,7 @@ bool log_is_on(enum log_level level, const char *module)
     if ((int)level <= atomic_load_explicit(&general_level, memory_order_relaxed))
         return true;
 
-    return level <= LOG_LEVEL_INFO && (strcmp(module, "audit") == 0 || strcmp(module, "access") == 0);
+    return level <= LOG_LEVEL_INFO && is_about_requests(module);
 }
 
 static _Atomic(struct log_gate *) gates; /* the log_every call sites that have suppressed lines, newest first */
@@ -475,8 +481,8 @@ static void end_with_ellipsis(char *text, size_t size)
 
 /* ---- writing a line ---- */
 
-/* Writes a line to stderr, and counts it as dropped if that fails. It takes no lock. */
-static void write_line(const char *text, size_t len)
+/* Writes whole lines to stderr, and counts those that it does not take as dropped. It takes no lock. */
+static void write_lines(const char *text, size_t len)
 {
     int fd = atomic_load_explicit(&out_fd, memory_order_relaxed);
     if (fd < 0) /* log_set_fd has turned the log off */
@@ -487,27 +493,33 @@ static void write_line(const char *text, size_t len)
         written_bytes = write(fd, text, len);
     while (written_bytes < 0 && errno == EINTR);
 
-    if (written_bytes != (ssize_t)len)
-        atomic_fetch_add(&dropped_lines, 1);
+    for (size_t i = written_bytes < 0 ? 0 : (size_t)written_bytes; i < len; i++)
+        if (text[i] == '\n')
+            atomic_fetch_add(&dropped_lines, 1);
 }
 
-/* The writer thread and the one line that it is writing. A write to a full pipe or a hung disk cannot be
- * interrupted. So this thread makes the write, and the thread that logs can stop waiting for it. */
+/* The writer thread and the lines that wait for it. A write to a full pipe or a hung disk cannot be interrupted. So
+ * this thread makes the write, and the thread that logs can stop waiting for it. */
 static struct {
     struct mutex lock;
     struct cond has_work, has_written;
     struct thread thread;
     bool is_running;
-    bool is_stuck; /* a caller has timed out waiting for the current line */
-    char text[LOG_LINE_MAX];
-    size_t len; /* 0: no line waits */
-    uint64_t lines_written;
+    bool is_stuck;           /* a caller has timed out waiting for the current write */
+    char text[LOG_LINE_MAX]; /* no larger, because a pipe may split a longer write */
+    size_t len;              /* 0: no line waits */
+    uint64_t lines_queued, lines_written;
 } writer = {.lock = {PTHREAD_MUTEX_INITIALIZER}};
 
-/* The writer thread: writes each line that send_line puts into writer.text, until log_stop_writer is called. */
+/* The writer thread: writes the lines that send_line puts into writer.text, until log_stop_writer is called. */
 static void writer_run(void *arg)
 {
     (void)arg;
+    char text[LOG_LINE_MAX];
+
+    /* A thread that ends several requests can then queue all their lines for one write. */
+    thread_never_preempt();
+
     mutex_lock(&writer.lock);
     while (writer.is_running || writer.len > 0) {
         if (writer.len == 0) {
@@ -515,21 +527,25 @@ static void writer_run(void *arg)
             continue;
         }
 
-        /* Write without the lock, so that callers can time out. No one changes the text while writer.len is not 0. */
+        size_t len = writer.len;
+        uint64_t last_line = writer.lines_queued;
+        memcpy(text, writer.text, len);
+        writer.len = 0;
+
+        /* Write without the lock, so that callers can queue more lines, or time out. */
         mutex_unlock(&writer.lock);
-        write_line(writer.text, writer.len);
+        write_lines(text, len);
         mutex_lock(&writer.lock);
 
-        writer.len = 0;
-        writer.lines_written++;
+        writer.lines_written = last_line;
         writer.is_stuck = false;
         cond_broadcast(&writer.has_written);
     }
     mutex_unlock(&writer.lock);
 }
 
-/* Waits up to LOG_WRITE_TIMEOUT_MS for the writer to write its current line, and sets is_stuck if it does not. The
- * caller holds writer.lock.
+/* Waits up to LOG_WRITE_TIMEOUT_MS for the writer to finish a write, and sets is_stuck if it does not. The caller holds
+ * writer.lock.
  *
  * If the whole process is paused, as by SIGSTOP, a single long wait would expire although stderr is not blocked. So the
  * time is split into several waits, of which a pause uses up only one. */
@@ -542,14 +558,20 @@ static void wait_written_or_mark_stuck(void)
     writer.is_stuck |= writer.lines_written == lines_before;
 }
 
-/* Hands a line to the writer thread, and waits until it is written. Drops the line if stderr is blocked. Without a
- * writer thread, writes the line itself. */
-static void send_line(const char *text, size_t len)
+/* Waits until the lines that are queued now are written, or stderr is blocked. The caller holds writer.lock. */
+static void wait_for_queued_lines(void)
+{
+    uint64_t last_line = writer.lines_queued;
+    while (writer.lines_written < last_line && !writer.is_stuck)
+        wait_written_or_mark_stuck();
+}
+
+/* Hands a line to the writer thread. With `waits`, returns when it is written. Drops the line if stderr is blocked.
+ * Without a writer thread, writes the line itself. */
+static void send_line(const char *text, size_t len, bool waits)
 {
     mutex_lock(&writer.lock);
-
-    /* The writer holds only one line at a time. If it has another thread's line, wait until that is written. */
-    while (writer.len > 0 && !writer.is_stuck)
+    while (writer.len + len > sizeof(writer.text) && !writer.is_stuck)
         wait_written_or_mark_stuck();
 
     if (writer.is_stuck) {
@@ -559,14 +581,16 @@ static void send_line(const char *text, size_t len)
     }
     if (!writer.is_running) {
         mutex_unlock(&writer.lock);
-        write_line(text, len);
+        write_lines(text, len);
         return;
     }
 
-    memcpy(writer.text, text, len);
-    writer.len = len;
+    memcpy(writer.text + writer.len, text, len);
+    writer.len += len;
+    writer.lines_queued++;
     cond_signal(&writer.has_work);
-    wait_written_or_mark_stuck();
+    if (waits)
+        wait_for_queued_lines();
     mutex_unlock(&writer.lock);
 }
 
@@ -586,10 +610,11 @@ enum err log_start_writer(void)
 void log_stop_writer(void)
 {
     mutex_lock(&writer.lock);
+    wait_for_queued_lines();
 
     /* Wake and join the thread only if it is idle. A thread that has a line may be blocked on stderr forever. If its
      * write does return, it sees that is_running is false, and ends by itself. */
-    bool is_thread_idle = writer.is_running && writer.len == 0;
+    bool is_thread_idle = writer.is_running && writer.lines_written == writer.lines_queued;
     writer.is_running = false;
     if (is_thread_idle)
         cond_signal(&writer.has_work);
@@ -614,14 +639,14 @@ static size_t format_event(const struct event *event, char ret_text[LOG_LINE_MAX
 static void write_event(const struct event *event)
 {
     char text[LOG_LINE_MAX];
-    send_line(text, format_event(event, text));
+    send_line(text, format_event(event, text), /* waits */ !is_about_requests(event->module));
 }
 
 void log_write_crash(const char *sentence, const char *fields)
 {
     char time[CLOCK_TEXT_SIZE], text[LOG_LINE_MAX];
     clock_format(clock_wall_ms(), time);
-    write_line(text, format_event(&(struct event){time, "error", "crash", sentence, fields}, text));
+    write_lines(text, format_event(&(struct event){time, "error", "crash", sentence, fields}, text));
 }
 
 /* Writes a warning with the number of lines dropped since the last such warning, if there are any. log_write calls

@@ -56,11 +56,11 @@ void log_set_module(const char *module, enum log_level level);
 /* Makes the general level apply to all modules again. */
 void log_reset_modules(void);
 /* Starts a thread that writes the lines, so that a blocked stderr delays a caller by at most LOG_WRITE_TIMEOUT_MS.
- * Later lines are dropped until the blocked one is written. Call it once, and after signal_open, so that the thread
- * inherits the blocked signals.
+ * Later lines are dropped until the blocked one is written. A caller waits until its line is written, except in the
+ * modules "audit" and "access". Call it once, and after signal_open, so that the thread inherits the blocked signals.
  * Errors: ERR_IO if the thread cannot be started. */
 MUST_USE enum err log_start_writer(void);
-void log_stop_writer(void); /* does not wait for a stderr that blocks */
+void log_stop_writer(void); /* first waits for the queued lines, unless stderr blocks */
 /* For tests: writes lines to fd instead of stderr; -1: nowhere. */
 void log_set_fd(int fd);
 /* Writes "a line was repeated" for each log_every call site that has left out lines and whose interval has ended.

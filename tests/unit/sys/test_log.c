@@ -413,6 +413,75 @@ START_TEST(dropped_lines_are_counted)
 }
 END_TEST
 
+/* Returns a pipe for the log that is full, and so blocks the writer. */
+static void log_to_full_pipe(int ends[2])
+{
+    ck_assert_int_eq(pipe2(ends, O_NONBLOCK), 0);
+    while (write(ends[1], "\n\n\n\n\n\n\n\n", 8) > 0) {
+    }
+    ck_assert_int_eq(fcntl(ends[0], F_SETFL, 0), 0);
+    ck_assert_int_eq(fcntl(ends[1], F_SETFL, 0), 0);
+    log_set(LOG_LEVEL_INFO, LOG_FORMAT_TEXT);
+    log_set_fd(ends[1]);
+}
+
+/* A caller that waited would time out, and the next line would be dropped. */
+START_TEST(audit_lines_do_not_wait_for_the_writer)
+{
+    int ends[2];
+    log_to_full_pipe(ends);
+    ck_assert_int_eq(log_start_writer(), OK);
+    uint64_t dropped_before = log_dropped();
+    log_info("audit", "first");
+    log_info("access", "second");
+    log_info("audit", "third");
+    ck_assert_uint_eq(log_dropped(), dropped_before);
+
+    static char all[1 << 20];
+    for (size_t len = 0; strstr(all, "audit: third\n") == NULL;) {
+        ssize_t more = read(ends[0], all + len, sizeof(all) - 1 - len);
+        ck_assert_int_gt(more, 0);
+        len += (size_t)more;
+    }
+    ck_assert_ptr_nonnull(strstr(all, "audit: first\n"));
+    ck_assert_ptr_nonnull(strstr(all, "access: second\n"));
+    log_stop_writer();
+    log_set_fd(2);
+    close(ends[0]);
+    close(ends[1]);
+}
+END_TEST
+
+/* Checks that the next lines are the audit lines with these numbers, and returns the text after them. */
+static const char *skip_audit_lines(const char *at, int count)
+{
+    for (int i = 0; i < count; i++) {
+        char wanted[64];
+        int len = snprintf(wanted, sizeof(wanted), "info audit: a request number=%d\n", i);
+        ck_assert_mem_eq(after_time(at), wanted, (size_t)len);
+        at = after_time(at) + len;
+    }
+    return at;
+}
+
+START_TEST(queued_lines_are_written_before_an_error_and_at_the_stop)
+{
+    enum { QUEUED = 500 }; /* several times what the writer holds */
+    start(LOG_FORMAT_TEXT);
+    ck_assert_int_eq(log_start_writer(), OK);
+    for (int i = 0; i < QUEUED; i++)
+        log_info("audit", "a request", "number=%d", i);
+    log_error("node", "cannot continue");
+    ck_assert_str_eq(after_time(skip_audit_lines(written(), QUEUED)), "error node: cannot continue\n");
+
+    for (int i = 0; i < QUEUED; i++)
+        log_info("audit", "a request", "number=%d", i);
+    log_stop_writer();
+    ck_assert_str_eq(skip_audit_lines(written(), QUEUED), "");
+    stop();
+}
+END_TEST
+
 /* Threads log while another one changes levels and formats. No line may be lost or mixed with another. */
 enum { WRITERS = 4, LINES = 2000 };
 
@@ -470,5 +539,6 @@ Suite *suite_log(void)
                       values_are_quoted_if_necessary, control_characters_and_long_lines, json_lines,
                       malformed_fields_give_valid_json, random_fields_give_valid_json, repeats_are_counted,
                       suppressed_lines_are_reported, general_level_does_not_silence_audit, dropped_lines_are_counted,
+                      audit_lines_do_not_wait_for_the_writer, queued_lines_are_written_before_an_error_and_at_the_stop,
                       threads_do_not_mix_lines);
 }
