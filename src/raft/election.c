@@ -34,9 +34,10 @@ static bool must_campaign_quarantined(const struct raft *raft)
     return raft->refused_prevotes_count >= REFUSALS;
 }
 
-/* Whether this node is willing to campaign now, according to the last call of raft_may_lead. A node that leads only
+/* Whether this node is willing to begin a campaign of its own now, according to the last call of raft_may_lead. A node that leads only
  * as a last resort (RAFT_LEAD_LAST) waits until it has had no leader for twice election_ticks. By then the election
- * timers of all other nodes have run out. */
+ * timers of all other nodes have run out. It still completes a transfer that has begun, and then hands the slot on:
+ * its refusal would leave the slot without a leader until a timeout. */
 static bool is_willing(const struct raft *raft)
 {
     if (raft->may_lead != RAFT_LEAD_LAST)
@@ -48,7 +49,7 @@ bool election_is_fit(const struct raft *raft)
 {
     if (raft->self == 0 || !is_eligible(raft))
         return false;
-    if (!is_willing(raft))
+    if (raft->may_lead == RAFT_LEAD_NO)
         return false;
     if (raft->installing || raft->amnesia || raft->suspect)
         return false;
@@ -180,7 +181,7 @@ void election_tick(struct raft *raft)
     enum { DOUBLINGS_MAX = 3 };
     if (!is_vote_durable(raft) || ++raft->election_elapsed < ticks_until_campaign(raft))
         return;
-    if (raft->tick < raft->gives_way_until_tick)
+    if (raft->tick < raft->gives_way_until_tick || !is_willing(raft))
         return;
 
     if (raft->role == RAFT_CANDIDATE && !was_refused(raft) && raft->election_doublings < DOUBLINGS_MAX)
