@@ -545,10 +545,12 @@ static enum step do_slow_reads(struct world *world, const struct words *words)
     return STEP_OK;
 }
 
-/* slow-purge N MS: a purge takes this long for each range that it rewrites. */
+/* slow-purge N MS [tables=bytes]: a purge takes this long for each range that it rewrites. `tables` is the size that
+ * the store reports. */
 static enum step do_slow_purge(struct world *world, const struct words *words)
 {
     SEAT(machine)
+    memdisk_set_table_bytes(machine->disk, words_number(words, "tables", machine->disk->table_bytes));
     return words->words_count > 2 && word_to_number(words->word[2], &machine->purge_ms) ? STEP_OK : STEP_UNKNOWN;
 }
 

@@ -167,13 +167,16 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
 }
 
 /* Returns how long before the deadline a routine pass begins. That is enough to wait for a snapshot, to take three
- * times as long as the last pass, and for a margin. It is at most half of the deadline, and as much if no pass has been
- * timed since the start. */
+ * times as long as expected, and for a margin. Most passes rewrite little, but any one may have to rewrite all tables,
+ * so the longer of that and the last pass is expected. The result is at most half of the deadline, and as much if no
+ * pass has been timed since the start. */
 static uint64_t reserve_ms(const struct node *node)
 {
     enum { SLOWDOWN = 3, MARGIN_FRACTION = 20 };
+    enum { REWRITTEN_BYTES_PER_MS = 20000 }; /* a fifth of the rate in docs/reference/sizing.md */
     uint64_t deadline_ms = node->options.erase_deadline_ms, last_ms = purge_last_routine_ms(node);
-    uint64_t needed_ms = node_snapshot_max_ms(deadline_ms) + SLOWDOWN * last_ms + deadline_ms / MARGIN_FRACTION;
+    uint64_t expected_ms = MAX(last_ms, space_table_bytes(node) / REWRITTEN_BYTES_PER_MS);
+    uint64_t needed_ms = node_snapshot_max_ms(deadline_ms) + SLOWDOWN * expected_ms + deadline_ms / MARGIN_FRACTION;
     return last_ms == 0 ? deadline_ms / 2 : MIN(needed_ms, deadline_ms / 2);
 }
 
