@@ -25,7 +25,7 @@
 #define LISTED {MEDIA_JSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
 #define MAYBE_JSON (TAKES_JSON | TAKES_OPTIONAL)
-/* The latency histogram that counts the route. */
+/* The label `operation` of the route's metrics. */
 #define SENDS .operation = STATS_SEND
 #define READS .operation = STATS_READ
 #define DELETES .operation = STATS_DELETE

@@ -41,6 +41,7 @@ static void group_persisted(struct group *group, uint64_t seq)
     assert(seq > group->durable_seq);
     group->durable_seq = seq;
     raft_persisted(group->raft, seq);
+    steps_follow_log(group);
     send_held_packets(group);
     group_mark_dirty(group);
 }
@@ -173,6 +174,7 @@ static void park_unapplied(struct group *group, struct disk_apply *apply)
     if (disk_is_parked(group) || !replica_is_complete(group))
         return;
     disk_park(group, apply);
+    steps_follow_log(group);
     reads_for_parked(group);
 }
 

@@ -7,6 +7,7 @@
 #include "base/blob.h"
 #include "base/heap.h"
 #include "base/list.h"
+#include "base/timing.h"
 #include "config/options.h"
 #include "msg/types.h"
 #include "node/membership.h"
@@ -320,6 +321,7 @@ struct node_call {
     uint64_t applied_index;
     node_id leader;                /* as last known; 0: none */
     uint32_t retry_after_ms;       /* if refused: when to try again; 0: default */
+    struct timing timing;          /* where its time has gone, also on other nodes */
     union {                        /* owned by the caller; NULL after an error */
         struct msg_result *result; /* COMMAND; msg_result_free */
         struct node_admin *admin;  /* COMPACT, COLLECT, REPLICAS, SLOT, CHECK; free */

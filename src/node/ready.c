@@ -123,7 +123,10 @@ static void add_writes(struct group *group, const struct raft_update *update)
 
     group->term = update->term;
     group->vote = update->vote;
+    bool has_committed = update->commit > group->commit;
     group->commit = update->commit;
+    if (has_committed)
+        steps_follow_log(group);
     if (update->flags & RAFT_UPDATE_HARD_STATE) {
         store_put_hard_state(disk_write_batch(node), group->slot,
                              &(struct raftlog_state){update->term, update->vote, update->commit});

@@ -71,6 +71,8 @@ static void response_fields(struct codec *codec, struct call_response *response)
     codec_u64(codec, &response->served_by, WIRE_NODE_ID_MAX);
     codec_check(codec, response->err != OK || response->served_by != 0);
     CODEC_NUMBERS(codec, &response->applied_index);
+    for (size_t i = 0; i < ARRAY_LEN(response->spent_us); i++)
+        codec_u64(codec, &response->spent_us[i], UINT64_MAX);
     codec_block(codec, &response->text, WIRE_WHY_MAX_BYTES);
     codec_block(codec, &response->result, call_max_body_bytes());
 }

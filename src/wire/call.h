@@ -7,6 +7,7 @@
 
 #include "base/buf.h"
 #include "base/why.h"
+#include "base/timing.h"
 #include "raft/types.h"
 
 /* A node answers a kind that it does not know with ERR_NOT_SUPPORTED. */
@@ -35,8 +36,9 @@ struct call_response {
     /* Set if err is OK: the node that executed the call, and that node's applied index of the slot. */
     node_id served_by;
     raft_index applied_index;
-    struct bytes text;   /* describes the error; at most WIRE_WHY_MAX_BYTES; borrowed */
-    struct bytes result; /* borrowed */
+    struct bytes text;               /* describes the error; at most WIRE_WHY_MAX_BYTES; borrowed */
+    struct bytes result;             /* borrowed */
+    uint64_t spent_us[TIMING_STEPS]; /* where the call's time has gone on that node */
 };
 
 /* Appends the body of a REQUEST frame to buf. Asserts that the fields are within their limits. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The part of GET /metrics about HTTP requests: counts and latencies, summed over all event loops. */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "http/cluster/metrics.h"
 #include "http/request/reply.h"
@@ -29,26 +30,36 @@ static void write_route(const struct stats_route *route, struct stats_labels lab
     }
 }
 
-/* Writes the series of the latency histogram for one operation, in seconds. The caller has written the HELP and TYPE
- * lines. */
-static void write_latency(const struct stats_latency *latency, const char *operation, const char *prefix,
+/* Writes the latency histogram of one route, in seconds. A histogram has many series, so the routes that do not send,
+ * read or delete get theirs only when they are used. */
+static void write_latency(const struct stats_latency *latency, struct stats_labels labels, const char *prefix,
                           struct buf *buf)
 {
-    uint64_t count = 0;
+    char names[128];
+    uint64_t counts[STATS_BUCKETS + 1], total = 0; /* Prometheus buckets are cumulative */
+    for (int i = 0; i <= STATS_BUCKETS; i++)
+        counts[i] = total += load_counter(&latency->buckets[i]);
+    if (total == 0 && labels.operation == STATS_OTHER)
+        return;
 
-    /* Prometheus buckets are cumulative. There are STATS_BUCKETS with an upper bound, and one more without. */
-    for (int i = 0; i < STATS_BUCKETS; i++) {
-        count += load_counter(&latency->buckets[i]);
-        buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"%g\"} %" PRIu64 "\n", prefix, operation,
-                   stats_bounds_us[i] / 1e6, count);
-    }
-
-    count += load_counter(&latency->buckets[STATS_BUCKETS]);
-    buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"+Inf\"} %" PRIu64 "\n", prefix, operation,
-               count);
-    buf_printf(buf, "%shttp_request_seconds_sum{operation=\"%s\"} %.6f\n", prefix, operation,
+    (void)snprintf(names, sizeof(names), "operation=\"%s\",route=\"%s\"", operation_names[labels.operation],
+                   labels.route);
+    for (int i = 0; i < STATS_BUCKETS; i++)
+        buf_printf(buf, "%shttp_request_seconds_bucket{%s,le=\"%g\"} %" PRIu64 "\n", prefix, names,
+                   stats_bounds_us[i] / 1e6, counts[i]);
+    buf_printf(buf, "%shttp_request_seconds_bucket{%s,le=\"+Inf\"} %" PRIu64 "\n", prefix, names, total);
+    buf_printf(buf, "%shttp_request_seconds_sum{%s} %.6f\n", prefix, names,
                (double)load_counter(&latency->sum_us) / 1e6);
-    buf_printf(buf, "%shttp_request_seconds_count{operation=\"%s\"} %" PRIu64 "\n", prefix, operation, count);
+    buf_printf(buf, "%shttp_request_seconds_count{%s} %" PRIu64 "\n", prefix, names, total);
+}
+
+static void write_steps(const struct http_stats *stats, const char *prefix, struct buf *buf)
+{
+    metrics_head(buf, prefix, "http_step_seconds_total", "counter",
+                 "Time that requests have spent in each step, as in the log line of a slow request.");
+    for (enum timing_step step = 0; step < TIMING_STEPS; step++)
+        buf_printf(buf, "%shttp_step_seconds_total{step=\"%s\"} %.6f\n", prefix, timing_step_name(step),
+                   (double)load_counter(&stats->steps_us[step]) / 1e6);
 }
 
 /* Writes one series for each error that clients can get with a status of 500 or above. Errors that clients see only
@@ -79,9 +90,12 @@ void metrics_write_requests(struct request *req, const char *prefix)
     write_errors(stats, prefix, buf);
 
     metrics_head(buf, prefix, "http_request_seconds", "histogram",
-                 "Duration of sends, reads and deletes, until the client has read the reply. Long polls are left out.");
-    for (int i = STATS_SEND; i < STATS_OPERATIONS; i++) /* STATS_OTHER is not measured */
-        write_latency(&stats->latencies[i], operation_names[i], prefix, buf);
+                 "Time from a complete request until its reply or stream begins. Waits that the client has asked for "
+                 "are left out.");
+    for (uint32_t i = 0; i < STATS_ROUTES_MAX; i++)
+        if (req->http->labels[i].route != NULL)
+            write_latency(&stats->routes[i].latency, req->http->labels[i], prefix, buf);
+    write_steps(stats, prefix, buf);
 
 /* The counters without labels. */
 #define X(field, name, help) metrics_write(buf, prefix, name, "counter", help, load_counter(&stats->field));

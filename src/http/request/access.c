@@ -10,6 +10,7 @@
 #include "http/request/internal/exchange.h"
 #include "http/request/reply.h"
 #include "http/request/route.h"
+#include "sys/clock.h"
 #include "sys/log.h"
 
 enum err access_init(struct access *access, const char *path, struct why *why)
@@ -381,12 +382,14 @@ static bool admit_log_line(struct access *access, uint64_t now_us, uint64_t *ret
     return true;
 }
 
-void access_log(const struct request *req, const char *remote, uint64_t now_us)
+void access_log(const struct request *req, const char *remote)
 {
     char path[LOG_QUOTE_SIZE];
     uint64_t left_out = 0;
-    if (!HTTP_TUNED(req->http, log_access) || !log_is_on(LOG_LEVEL_INFO, "access") ||
-        !admit_log_line(req->http->access, now_us, &left_out))
+    if (!HTTP_TUNED(req->http, log_access) || !log_is_on(LOG_LEVEL_INFO, "access"))
+        return;
+    uint64_t now_us = clock_mono_us();
+    if (!admit_log_line(req->http->access, now_us, &left_out))
         return;
 
     /* A HEAD request uses the route of GET. A request that matches no route is logged with "-". */

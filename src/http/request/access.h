@@ -81,6 +81,6 @@ bool access_is_outdated(const struct request *req);
 void access_audit(const struct request *req, const char *remote);
 /* Writes one line to the access log for a request that has ended, if the option `log.access` is set. remote is the
  * client's address. */
-void access_log(const struct request *req, const char *remote, uint64_t now_us);
+void access_log(const struct request *req, const char *remote);
 
 #endif

@@ -67,6 +67,15 @@ struct request_headers {
     bool has_preflight_method; /* has Access-Control-Request-Method, as browsers' preflight requests do */
 };
 
+/* What is left of a request's slowest call, for the log. A call that has failed counts as slower than all others. */
+struct request_call_note {
+    bool is_set;
+    uint32_t slot;
+    node_id leader; /* the node that it has waited for; 0: none was known */
+    enum err err;   /* one with a status of 500 or above, or OK */
+    uint64_t took_us;
+};
+
 struct request {
     /* the request */
     uint64_t started_us;
@@ -118,6 +127,11 @@ struct request {
     bool is_partly_applied;
     char job[NODE_JOB_ID_BYTES]; /* the job that the request began, for the audit log; or "" */
     const char *audit_fields;    /* in arena; more " key=value" for the audit log; NULL: none */
+
+    /* Set by the server. The timing runs from the end of the body, or from the last wait that the client has asked for,
+     * until the reply is ready. */
+    struct timing timing;
+    struct request_call_note slowest_call;
 
     /* the reply, set by reply.h */
     int status;   /* 0: not set yet */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counters of requests by route, and of their latency by operation. Each event loop has its own, so that counting
+/* Counters of requests and of their latency, by route. Each event loop has its own, so that counting
  * needs no shared memory. Thread: one thread adds; any thread may read or sum meanwhile. */
 #ifndef HTTP_STATS_H
 #define HTTP_STATS_H
@@ -8,13 +8,14 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "base/timing.h"
 
 enum { STATS_ROUTES_MAX = 96, STATS_CLASSES = 5, STATS_BUCKETS = 14 };
 
 /* Upper bounds of the latency buckets, in microseconds. */
 extern const uint32_t stats_bounds_us[STATS_BUCKETS];
 
-/* What a route does with messages. The latency of the other routes is not measured. */
+/* What a route does with messages. */
 enum stats_operation { STATS_OTHER, STATS_SEND, STATS_READ, STATS_DELETE, STATS_OPERATIONS };
 
 struct stats_labels {
@@ -22,13 +23,14 @@ struct stats_labels {
     enum stats_operation operation;
 };
 
-struct stats_route {
-    atomic_uint_fast64_t by_class[STATS_CLASSES]; /* 1xx to 5xx */
-};
-
 struct stats_latency {
     atomic_uint_fast64_t buckets[STATS_BUCKETS + 1]; /* the last one has the requests above all bounds */
     atomic_uint_fast64_t sum_us;
+};
+
+struct stats_route {
+    atomic_uint_fast64_t by_class[STATS_CLASSES]; /* 1xx to 5xx */
+    struct stats_latency latency;
 };
 
 /* Counters without labels: field, and name and help text at /metrics. */
@@ -43,7 +45,7 @@ struct http_stats {
     /* Indexed like the route table. Routes with the same name use the entry of the first of them. The last entry
      * counts requests without a route. */
     struct stats_route routes[STATS_ROUTES_MAX];
-    struct stats_latency latencies[STATS_OPERATIONS];
+    atomic_uint_fast64_t steps_us[TIMING_STEPS];
 #define X(field, name, help) atomic_uint_fast64_t field;
     HTTP_COUNTERS(X)
 #undef X

@@ -52,7 +52,7 @@ size_t exchange_leave_escapes(void *cls, struct MHD_Connection *handle, char *te
 }
 
 /* Adds a finished request to the metrics of its loop. */
-static void count_request(struct loop *loop, const struct request *req, uint64_t now_us)
+static void count_request(struct loop *loop, const struct request *req)
 {
     if (req->status == 0)
         return; /* the client disconnected before the reply */
@@ -66,9 +66,9 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
         stats_add(&stats->failed[reply_public_error(req->err)], 1);
     stats_add(&stats->unauthorized, req->status == 401);
     stats_add(&stats->forbidden, req->status == 403);
-    /* The latency of a reader is not measured: it waits as long as the client wants. */
-    if (req->route != NULL && req->route->operation != STATS_OTHER && !req->is_reader)
-        stats_observe(&stats->latencies[req->route->operation], now_us - req->started_us);
+    stats_observe(&stats->routes[route_index].latency, timing_total_us(&req->timing));
+    for (enum timing_step step = 0; step < TIMING_STEPS; step++)
+        stats_add(&stats->steps_us[step], req->timing.spent_us[step]);
 }
 
 /* Returns whether the library has closed the connection of a waiting change that has certainly had no effect. No
@@ -106,11 +106,10 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     }
 
     const char *remote = connection_of(ex)->remote;
-    uint64_t now_us = clock_mono_us();
     access_audit(&ex->req, remote);
-    access_log(&ex->req, remote, now_us);
+    access_log(&ex->req, remote);
 
-    count_request(loop, &ex->req, now_us);
+    count_request(loop, &ex->req);
     exchange_end(ex);
 
     /* Keep the connection for the client's next request. */
@@ -128,6 +127,42 @@ static void note_leader_for_reply(struct request *req)
     for (uint32_t i = 0; req->has_channel_in_path && i < req->calls_count; i++)
         if (req->calls[i].slot == req->slot)
             req->leader = req->calls[i].leader;
+}
+
+static bool asks_to_wait(const struct request *req)
+{
+    return query_has(&req->query, "wait") || query_has(&req->query, "wait_for");
+}
+
+/* Ends the timing of a wait. After one that the client has asked for, the timing begins anew. The calls of a wait run side by side, so only the slowest one has delayed the request. */
+static void time_wait(struct exchange *ex)
+{
+    struct request *req = &ex->req;
+    uint64_t now_us = clock_mono_us();
+    bool has_called = ex->wake_ms == 0;
+    if (!has_called && (ex->wakes_on_change || asks_to_wait(req))) {
+        req->timing = timing_begin(TIMING_PROCESSING, now_us);
+        memset(&req->slowest_call, 0, sizeof(req->slowest_call));
+        return;
+    }
+
+    const struct timing *slowest = NULL;
+    for (const struct node_call *call = req->calls; call < req->calls + req->calls_count && has_called; call++) {
+        uint64_t took_us = timing_total_us(&call->timing);
+        if (slowest == NULL || took_us > timing_total_us(slowest))
+            slowest = &call->timing;
+
+        enum err err = call->err != OK && reply_status_of(call->err) >= 500 ? call->err : OK;
+        bool has_failed = err != OK, had_failed = req->slowest_call.err != OK;
+        if (has_failed != had_failed ? has_failed : took_us >= req->slowest_call.took_us) {
+            node_id leader = call->priv.forwarded_to != 0 ? call->priv.forwarded_to : call->leader;
+            req->slowest_call = (struct request_call_note){true, call->slot, leader, err, took_us};
+        }
+    }
+
+    if (slowest != NULL)
+        timing_merge(&req->timing, slowest->spent_us, now_us);
+    timing_enter(&req->timing, TIMING_PROCESSING, now_us);
 }
 
 /* Runs a handler on this event loop, and then queues its reply, or suspends the connection for the wait that the
@@ -184,7 +219,7 @@ static enum caller_kind classify_caller(struct request *req)
          * route requires. But a request that asks to wait counts as a client's, because it would occupy the operators'
          * reserve for long. */
         roles = req->route->access & ROLES_ALL;
-        if (query_has(&req->query, "wait") || query_has(&req->query, "wait_for"))
+        if (asks_to_wait(req))
             return CALLER_CLIENT;
     }
 
@@ -282,6 +317,7 @@ static enum MHD_Result on_header_block(struct exchange *ex, const char *method, 
      * connection cannot be used again. */
     if (err != OK && must_refuse_at_once(ex)) {
         ex->must_close = true;
+        ex->req.timing = timing_begin(TIMING_PROCESSING, clock_mono_us());
         return run_handler(ex, reply_with_refusal);
     }
     return MHD_YES;
@@ -383,6 +419,11 @@ static bool is_exempt_from_budget(const struct exchange *ex)
 /* Runs the first handler of a request whose body is complete. */
 static enum MHD_Result on_body_end(struct exchange *ex)
 {
+    /* The body had arrived when this turn of the event loop began. */
+    uint64_t now_us = clock_mono_us();
+    ex->req.timing = timing_begin(TIMING_QUEUE, MIN((loop_of(ex)->now_ms + 1) * 1000, now_us));
+    timing_enter(&ex->req.timing, TIMING_PROCESSING, now_us);
+
     ex->req.timeout_start_ms = loop_of(ex)->now_ms;
     if (ex->stage == REQUEST_DISCARD)
         return run_handler(ex, reply_with_refusal);
@@ -425,6 +466,7 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
             return MHD_NO;
 
         /* Save what the finished calls have brought: the answers of other nodes, and the slot's leader. */
+        time_wait(ex);
         exchange_keep_remote_answers(ex);
         note_leader_for_reply(&ex->req);
         /* A reader can wait for long, so its token may have been revoked meanwhile. */

@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "http/request/reply.h"
+#include "http/request/slow_log.h"
 #include "http/request/internal/inflight.h"
 #include "http/server/library.h"
 #include "http/server/router.h"
@@ -341,6 +342,7 @@ enum MHD_Result response_queue(struct exchange *ex)
 {
     assert(ex->req.status != 0);
 
+    slow_log_request(&ex->req, clock_mono_us());
     if (ex->stream_more == NULL) {
         make_event_source_retry(ex);
         end_json_with_newline(&ex->req);

@@ -134,6 +134,10 @@ void suspend_wait(struct exchange *ex)
         inflight_settle(ex);
     ex->stage = REQUEST_WAITING;
 
+    /* A pause precedes the next attempt at a node that has refused a call. */
+    bool is_pause = ex->wake_ms > loop_of(ex)->now_ms;
+    timing_enter(&ex->req.timing, is_pause ? TIMING_LEADER : TIMING_QUEUE, clock_mono_us());
+
     bool waits_for_calls = ex->wake_ms == 0; /* the other two waits always have an end time */
     if (waits_for_calls)
         suspend_for_calls(ex);
@@ -141,6 +145,13 @@ void suspend_wait(struct exchange *ex)
         suspend_for_changes(ex);
     else
         list_append(&loop_of(ex)->sleepers, &ex->wake_link);
+}
+
+/* The parts of a stream are not timed: they follow the pace of the client. */
+static void time_step(struct exchange *ex, enum timing_step step)
+{
+    if (ex->stage != REQUEST_REPLIED)
+        timing_enter(&ex->req.timing, step, clock_mono_us());
 }
 
 void suspend_for_worker(struct exchange *ex)
@@ -158,6 +169,7 @@ void suspend_for_worker(struct exchange *ex)
     atomic_fetch_add(&ex->mailbox->expected_count, 1);
     struct http *http = connection->loop->http;
     bool may_wait_for_disk = ex->req.is_long || ex->needs_disk;
+    time_step(ex, may_wait_for_disk ? TIMING_DISK_READ : TIMING_QUEUE);
     worker_push(may_wait_for_disk ? &http->read_threads : &http->cpu_workers, ex);
 }
 
@@ -177,6 +189,7 @@ static void run_next_step(struct exchange *ex)
         response_run_handler(ex, ex->next_handler);
     }
 
+    time_step(ex, TIMING_QUEUE);
     ex->is_on_worker = false;
     exchange_give_back(ex, MAIL_WORKED);
 }
@@ -184,6 +197,7 @@ static void run_next_step(struct exchange *ex)
 void suspend_run_on_worker(struct exchange *ex, uint32_t thread)
 {
     (void)thread;
+    time_step(ex, TIMING_PROCESSING);
     run_next_step(ex);
 }
 

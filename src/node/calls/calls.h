@@ -89,6 +89,10 @@ void waiter_add_command(struct group *group, struct node_call *call);
 /* Iterate over the calls that wait for their command to be applied, by log index. Both return NULL at the end. */
 struct node_call *waiter_first_command(const struct group *group);
 struct node_call *waiter_next_command(const struct group *group, const struct node_call *call);
+/* Moves an open call to a stage, and times the step that it leaves (steps.c). */
+void waiter_set_stage(struct node *node, struct node_call *call, enum waiter_stage stage);
+/* Times the steps of the group's calls. Call it when its log was synced or committed, or its entries were parked. */
+void steps_follow_log(struct group *group);
 void waiter_pend(struct node *node, struct node_call *call); /* lets an open call wait in the stage WAITER_PENDING */
 /* Returns the call of waiter_pend that has this kind and priv.id, or NULL if it has ended. */
 struct node_call *waiter_find_pending(const struct node *node, enum node_call_kind kind, uint64_t id);

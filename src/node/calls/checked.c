@@ -45,6 +45,7 @@ bool checked_allows(struct group *group, struct node_call *call)
      * a prefetch, which has the result later. */
     struct why why = {0};
     enum err err;
+    timing_enter(&call->timing, TIMING_DISK_READ, node_now_us(group->node));
     call->priv.prefetch = reads_check(group, call->command, &err, &why);
     if (call->priv.prefetch == NULL && err != OK) {
         refuse(group, call, err, &why);
@@ -54,7 +55,7 @@ bool checked_allows(struct group *group, struct node_call *call)
         return true;
 
     /* The command must wait: for its prefetch, or behind earlier commands. resume_commands continues it. */
-    call->priv.stage = WAITER_UNCHECKED;
+    waiter_set_stage(group->node, call, WAITER_UNCHECKED);
     list_append(&calls->unchecked, &call->priv.link);
 
     if (list_is_empty(&calls->checking_link))
@@ -65,7 +66,7 @@ bool checked_allows(struct group *group, struct node_call *call)
 static void wait_for_rows(struct group *group, struct node_call *call)
 {
     call->priv.prefetch_rounds++;
-    call->priv.stage = WAITER_UNCHECKED;
+    waiter_set_stage(group->node, call, WAITER_UNCHECKED);
     list_append(&group->node->calls->fetching, &call->priv.link);
 }
 
@@ -110,7 +111,7 @@ static void restart_call(struct group *group, struct node_call *call)
 {
     checked_release_prefetch(call);
     list_remove(&call->priv.link);
-    call->priv.stage = WAITER_NEW;
+    waiter_set_stage(group->node, call, WAITER_NEW);
     call->priv.is_checked = true;
     route_dispatch(group, call);
 }

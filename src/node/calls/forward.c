@@ -65,7 +65,7 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
     call->priv.hops++;
     call->priv.id = request.id;
     call->priv.forwarded_to = to;
-    call->priv.stage = WAITER_FORWARDED;
+    waiter_set_stage(node, call, WAITER_FORWARDED);
     list_append(&node->calls->forwarded, &call->priv.link);
     (void)map_put_u64(node->calls->forwarded_by_id, request.id, call);
     return true;
@@ -162,6 +162,7 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     if (call == NULL || call->priv.forwarded_to != from)
         return; /* the call has ended, or another node was asked */
 
+    timing_merge(&call->timing, response->spent_us, node_now_us(node));
     if (call->kind == NODE_CALL_READ) {
         query_response(node_group(node, call->slot), call, response);
         return;
@@ -221,6 +222,7 @@ static void send_response_for(struct node *node, node_id to, uint64_t id, const 
                                      .applied_index = call->applied_index,
                                      .text = call->err == OK ? BYTES_NONE : bytes_of_string(call->why.text),
                                      .result = buf_bytes(&encoded)};
+    memcpy(response.spent_us, call->timing.spent_us, sizeof(response.spent_us));
 
     /* If the response cannot be sent, the other node ends its call at the deadline or when the link breaks. */
     if (!node->world.send_response(node->world.arg, to, &response))

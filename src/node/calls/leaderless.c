@@ -53,7 +53,7 @@ static bool try_to_wait(struct group *group, struct node_call *call)
     if (node->calls->leaderless_count >= NODE_LEADERLESS_MAX)
         return false;
 
-    call->priv.stage = WAITER_LEADERLESS;
+    waiter_set_stage(node, call, WAITER_LEADERLESS);
     node->calls->leaderless_count++;
     list_append(&group->calls->leaderless, &call->priv.link);
     return true;
@@ -88,7 +88,7 @@ void leaderless_retry(struct group *group)
         assert(call->priv.stage == WAITER_LEADERLESS && node->calls->leaderless_count > 0);
         list_remove(item);
         node->calls->leaderless_count--;
-        call->priv.stage = WAITER_NEW;
+        waiter_set_stage(node, call, WAITER_NEW);
         route_dispatch(group, call);
     }
 }

@@ -135,7 +135,7 @@ static void stop_waiting_and_avoid_node(struct node *node, struct node_call *cal
     forward_stop_waiting(node, call);
     list_remove(&call->priv.link);
     call->priv.node_to_avoid = call->priv.forwarded_to;
-    call->priv.stage = WAITER_NEW;
+    waiter_set_stage(node, call, WAITER_NEW);
 }
 
 void query_ask_another(struct group *group, struct node_call *call, const char *text)
@@ -350,16 +350,21 @@ static void respond(struct node *node, node_id to, const struct call_response *r
 /* Sends the response, with `result` or with remote->err, and frees `remote`. */
 static void remote_read_respond(struct remote_read *remote, struct bytes result)
 {
-    const struct node_call *call = &remote->call;
+    struct node_call *call = &remote->call;
     bool is_ok = remote->err == OK;
-    respond(remote->node, remote->from,
-            &(struct call_response){.id = remote->id,
-                                    .err = remote->err,
-                                    .leader = call->leader,
-                                    .served_by = call->served_by,
-                                    .applied_index = call->applied_index,
-                                    .text = is_ok ? BYTES_NONE : bytes_of_string(remote->why.text),
-                                    .result = is_ok ? result : BYTES_NONE});
+    struct call_response response = {.id = remote->id,
+                                     .err = remote->err,
+                                     .leader = call->leader,
+                                     .served_by = call->served_by,
+                                     .applied_index = call->applied_index,
+                                     .text = is_ok ? BYTES_NONE : bytes_of_string(remote->why.text),
+                                     .result = is_ok ? result : BYTES_NONE};
+
+    /* Since the end of its call, the read has waited for its rows. */
+    if (call->timing.since_us != 0)
+        timing_reassign(&call->timing, TIMING_DISK_READ, UINT64_MAX, node_now_us(remote->node));
+    memcpy(response.spent_us, call->timing.spent_us, sizeof(response.spent_us));
+    respond(remote->node, remote->from, &response);
     remote_read_free(remote);
 }
 

@@ -69,7 +69,7 @@ static void wait_until_call_index_applied(struct group *group, struct node_call 
         return;
     }
 
-    call->priv.stage = WAITER_APPLYING;
+    waiter_set_stage(group->node, call, WAITER_APPLYING);
     waiter_insert_sorted(&group->calls->reads_waiting, call);
 }
 
@@ -198,7 +198,7 @@ static void request_read_index(struct group *group)
         }
 
         call->priv.id = tag;
-        call->priv.stage = WAITER_ASKED;
+        waiter_set_stage(group->node, call, WAITER_ASKED);
         list_remove(item);
         list_append(&group->calls->reads_asked, item);
     }

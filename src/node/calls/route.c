@@ -246,7 +246,7 @@ void route_transfer(struct group *group, struct node_call *call)
     }
 
     /* The call ends when the target leads (end_transfers), or at its deadline. */
-    call->priv.stage = WAITER_TRANSFER;
+    waiter_set_stage(node, call, WAITER_TRANSFER);
     list_append(&group->calls->transfers, &call->priv.link);
     group_mark_dirty(group);
 }

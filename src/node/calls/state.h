@@ -83,6 +83,9 @@ void waiter_insert_sorted(struct list *list, struct node_call *call);
 void waiter_shorten_deadline(struct node *node, struct node_call *call, uint64_t by_ms);
 void waiter_end_all(struct node *node); /* ends all open calls because the node stops */
 
+/* ---- steps.c --------------------------------------------------------------------------------- */
+void steps_end(struct node *node, struct node_call *call); /* times the last step of a call that ends */
+
 /* ---- checked.c ------------------------------------------------------------------------------- */
 /* Returns true if the leader may propose the command now. Otherwise checked.c has taken over the call: it has refused
  * the call, or continues it when the check has ended. */

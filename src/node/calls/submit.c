@@ -104,6 +104,7 @@ enum err node_call_start(struct node *node, struct node_call *call, struct why *
 
     /* After a successful push, the call belongs to the loop, and may have ended already. */
     call->priv.started_us = node_now_us(node);
+    call->timing = timing_begin(TIMING_QUEUE, call->priv.started_us);
     size_t bytes = sizeof(*call) + (call->command == NULL ? 0 : call->command->len);
     err = queue_push(node->calls->queue, call, bytes);
     if (err != OK) {
@@ -133,6 +134,7 @@ enum err node_submit(struct node *node, struct node_call *call, struct why *why)
     /* The call does not count towards the limit on commands in progress, which is for this node's own clients. */
     call->priv.is_admitted = false;
     call->priv.started_us = node_now_us(node);
+    call->timing = timing_begin(TIMING_QUEUE, call->priv.started_us);
     route_call(node, call);
     return OK;
 }

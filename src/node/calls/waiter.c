@@ -111,6 +111,7 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         text = "this node's replica may have missed deletes, and it reaches no leader: ask another node";
     }
 
+    steps_end(node, call);
     stop_tracking(node, call);
     set_outcome(node, call, err, text);
 
@@ -223,7 +224,7 @@ void waiter_add_command(struct group *group, struct node_call *call)
 {
     assert(raft_role(group->raft) == RAFT_LEADER);
     assert(call->slot == group->slot && call->priv.index > 0);
-    call->priv.stage = WAITER_PROPOSED;
+    waiter_set_stage(group->node, call, WAITER_PROPOSED);
     waiter_insert_sorted(&group->calls->commands, call);
 }
 
@@ -242,7 +243,7 @@ struct node_call *waiter_next_command(const struct group *group, const struct no
 
 void waiter_pend(struct node *node, struct node_call *call)
 {
-    call->priv.stage = WAITER_PENDING;
+    waiter_set_stage(node, call, WAITER_PENDING);
     list_append(&node->calls->pending, &call->priv.link);
 }
 

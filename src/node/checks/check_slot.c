@@ -262,7 +262,7 @@ static void handle_digest_request(struct group *group, struct node_call *call)
         return;
     }
 
-    call->priv.stage = WAITER_PENDING;
+    waiter_set_stage(node, call, WAITER_PENDING);
     call->priv.asked_ms = node->now_ms;
     list_append(&check->waiting_calls, &call->priv.link);
     start_reading_if_wanted(check);

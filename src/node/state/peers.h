@@ -28,6 +28,9 @@ struct peer {
     bool has_joined; /* its addition is neither running nor cancelled */
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];
 
+    uint64_t round_trips_ms[2];   /* of the last pings, the newest first; for calls/steps.c */
+    uint64_t round_trip_ended_ms; /* of world.boot_ms */
+
     /* From the peer's handshake */
     uint64_t incarnation;
     uint32_t feature_level;

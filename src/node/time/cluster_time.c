@@ -134,6 +134,13 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     bool is_answer = clock->answered_ms != 0;
     bool is_timely = clock->answered_ms <= boot_ms && round_trip_ms <= TIME_TRIP_MAX_MS;
 
+    /* A peer that was paused answers several pings at once. Only the first counts, so that a pause is one sample. */
+    if (is_answer && clock->answered_ms >= peer->round_trip_ended_ms && clock->answered_ms <= boot_ms) {
+        peer->round_trips_ms[1] = peer->round_trips_ms[0];
+        peer->round_trips_ms[0] = round_trip_ms;
+        peer->round_trip_ended_ms = boot_ms;
+    }
+
     /* A late answer is too imprecise to use. Do not reply to a request in the same frame either: the reply would ask
      * again for the clock that is still missing, and on a slow link the two nodes would reply to each other forever. */
     if (is_answer && !is_timely)

@@ -495,7 +495,7 @@ static void compact_replica(struct group *group, struct node_call *call)
         to = call->compact.through_index;
 
     call->priv.index = to;
-    call->priv.stage = WAITER_PENDING;
+    waiter_set_stage(group->node, call, WAITER_PENDING);
 
     /* Prepare the result, with the log's first index before the compaction. end_compact_call fills in the rest. */
     call->admin = alloc_zero(sizeof(*call->admin));

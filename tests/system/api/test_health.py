@@ -172,7 +172,7 @@ def test_metrics_count(daemon):
 
 
 def test_metrics_latency(_daemon):
-    """The histograms have sends, reads and deletes, but neither other requests nor a sync that waits."""
+    """The histograms have all routes."""
     with Daemon("--http-threads", "1") as daemon:  # so that a request is counted before the next one runs
         client = Client(daemon, record=False)
         client.send((1, "timed"))
@@ -186,8 +186,8 @@ def test_metrics_latency(_daemon):
             client.delete("/v1/channels/1/timed/messages/1", expect=200)  # ends the wait
             waiting.result()
         text = client.get("/metrics", expect=200).body.decode()
-    timed = dict(re.findall(r'^lethe_http_request_seconds_count\{operation="(\w+)"\} (\d+)$', text, re.M))
-    equal(timed, {"send": "1", "read": "1", "delete": "1"})
+    timed = dict(re.findall(r'^lethe_http_request_seconds_count\{.*route="(\w+)"\} ([1-9]\d*)$', text, re.M))
+    check(timed.items() >= {"send": "1", "sync": "2", "delete_one": "1", "deletes": "1"}.items(), timed)
     check('lethe_http_requests_total{operation="read",route="sync",code="2xx"} 2\n' in text, "both syncs are counted")
 
 

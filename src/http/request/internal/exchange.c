@@ -141,6 +141,7 @@ void exchange_try_cache(struct exchange *ex)
     /* If a query needs the disk, give up: needs_disk stays set, and a disk-read thread runs all queries. Any other
      * error is saved for the handler, like an answer. */
     struct local_answer *answers = arena_alloc(&ex->answers, count * sizeof(*answers));
+    req->timing.step = TIMING_DISK_READ; /* the store may read a file before it notices that the disk is slow */
     for (uint32_t i = 0; i < count; i++) {
         answers[i].why.err = OK;
         answers[i].err = node_try_ask(http_node(req->http), &req->call.read.queries[i], &ex->answers,
@@ -149,6 +150,7 @@ void exchange_try_cache(struct exchange *ex)
             return;
     }
 
+    timing_enter(&req->timing, TIMING_PROCESSING, clock_mono_us());
     ex->cached_answers = answers;
     ex->needs_disk = false;
 }
