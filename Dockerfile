@@ -22,7 +22,7 @@ COPY . .
 # `make release` takes its packages from this stage.
 RUN make deb
 
-# The demo, for a system that cannot build Lethe. README.md has the command.
+# The demo, for a system that cannot build Lethe. scripts/install-deps prints the command.
 FROM build AS demo
 ENV BIN=build/deb/lethe/build/bin
 CMD ["scripts/demo"]
@@ -50,8 +50,9 @@ USER 10001:10001
 EXPOSE 5001 11110
 STOPSIGNAL SIGTERM
 # Checks only that the process responds, because a restart does not help against lag or a lost majority.
+# Each check starts a process in the container, so more frequent ones would cost more than the idle node.
 # If lethed listens on another port, set LETHE_SERVER.
-HEALTHCHECK --interval=5s --timeout=5s --start-period=30s --retries=3 \
+HEALTHCHECK --interval=30s --timeout=5s --start-period=30s --retries=3 \
     CMD ["lethectl", "health", "--timeout", "3s"]
 ENTRYPOINT ["lethed"]
 

@@ -24,7 +24,8 @@ info:
     an `X-Request-Id` and a `traceparent` (W3C Trace Context); both appear in the server's log. An invalid
     `traceparent` is ignored. Every reply has `Lethe-Degraded: true` while its node is slow, and clients should ask
     other nodes. Operations on the insides of a cluster have `x-stability: unstable`, and may change before
-    version 1.0. All others only get additions.
+    version 1.0. All others only get additions. `x-errors` lists the codes of an operation, or of the items in its reply,
+    besides those in `x-common` of the schema `Code`. `x-example` completes its example in the reference.
   license:
     name: Apache-2.0
     identifier: Apache-2.0
@@ -77,6 +78,7 @@ paths:
   /readyz:
     get:
       operationId: getReadiness
+      x-errors: [needs_quorum]
       security: []
       tags:
       - health
@@ -109,6 +111,8 @@ paths:
   /metrics:
     get:
       operationId: getMetrics
+      x-example:
+        output: metrics.txt
       tags:
       - health
       summary: Returns metrics in the Prometheus text format.
@@ -152,6 +156,8 @@ paths:
   /openapi.json:
     get:
       operationId: getOpenapi
+      x-example:
+        output: openapi.json
       security: []
       tags:
       - health
@@ -173,6 +179,7 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/messages:
     post:
       operationId: sendMessage
+      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked]
       tags:
       - messages
       summary: >-
@@ -263,6 +270,9 @@ paths:
           $ref: '#/components/responses/Error'
     get:
       operationId: readMessages
+      x-errors: [bad_range, unknown_history]
+      x-example:
+        query: order=desc&limit=2
       tags:
       - messages
       summary: >-
@@ -316,6 +326,9 @@ paths:
           $ref: '#/components/responses/Error'
     delete:
       operationId: deleteMessageRange
+      x-errors: [bad_range, end_beyond_last, seq_mismatch, held]
+      x-example:
+        query: start_seq=10&end_seq=20
       tags:
       - deletes
       summary: Deletes a range of messages, including both ends. The request can be repeated safely.
@@ -355,6 +368,7 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/messages:batch:
     post:
       operationId: sendMessages
+      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked, seq_taken, seq_skipped, batch_failed]
       tags:
       - messages
       summary: Sends up to 1024 messages to one channel. An invalid message fails alone, unless the batch is atomic.
@@ -413,6 +427,7 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/messages/{message_seq}:
     get:
       operationId: readMessage
+      x-errors: [seq_not_found, seq_deleted]
       tags:
       - messages
       summary: 'Reads one message. With `Accept: application/octet-stream`, the reply is its payload.'
@@ -460,6 +475,7 @@ paths:
           $ref: '#/components/responses/Error'
     put:
       operationId: editMessage
+      x-errors: [seq_not_found, seq_deleted, version_mismatch, user_blocked, held]
       tags:
       - messages
       summary: Replaces the payload of a message, and deletes the old one.
@@ -529,6 +545,9 @@ paths:
           $ref: '#/components/responses/Error'
     delete:
       operationId: deleteMessage
+      x-errors: [end_beyond_last, held]
+      x-example:
+        message_seq: 2
       tags:
       - deletes
       summary: Deletes one message, like a range of one seq.
@@ -566,6 +585,7 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/deletes:
     post:
       operationId: deleteMessages
+      x-errors: [bad_range, end_beyond_last, seq_mismatch, held]
       tags:
       - deletes
       summary: Deletes messages. The body selects them by range, ranges, seqs, keep or before.
@@ -697,6 +717,8 @@ paths:
   /v1/channels:
     get:
       operationId: listChannels
+      x-example:
+        query: channel_prefix=room-&channel_type=2
       tags:
       - channels
       summary: Lists channels by name, or those of a prefix by their last message.
@@ -763,6 +785,7 @@ paths:
   /v1/channels:sync:
     post:
       operationId: syncChannels
+      x-errors: [bad_position, unknown_history]
       tags:
       - messages
       summary: >-
@@ -831,6 +854,7 @@ paths:
   /v1/messages:batch:
     post:
       operationId: sendToChannels
+      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked, seq_taken, seq_skipped, batch_failed]
       tags:
       - messages
       summary: Sends up to 1024 messages to any channels.
@@ -873,6 +897,9 @@ paths:
   /v1/deletes/{delete_id}/certificate:
     get:
       operationId: getCertificate
+      x-errors: [not_found, collected, conflict]
+      x-example:
+        query: wait=45s
       tags:
       - deletes
       summary: Returns a signed certificate that all nodes have purged a delete.
@@ -903,6 +930,7 @@ paths:
   /v1/deletes/{delete_id}:
     get:
       operationId: getDelete
+      x-errors: [not_found, collected]
       tags:
       - deletes
       summary: Returns the state of a delete on each node.
@@ -1012,6 +1040,8 @@ paths:
   /v1/messages:export:
     post:
       operationId: exportSelectedMessages
+      x-example:
+        accept: application/x-ndjson
       tags:
       - users
       summary: >-
@@ -1196,6 +1226,7 @@ paths:
   /v1/retention/{rule}:
     put:
       operationId: setRule
+      x-errors: [conflict]
       tags:
       - channels
       summary: Sets a rule that gives retention limits to all present and future channels of a type and prefix.
@@ -1236,6 +1267,7 @@ paths:
           $ref: '#/components/responses/Error'
     delete:
       operationId: removeRule
+      x-errors: [not_found]
       tags:
       - channels
       summary: Removes a retention rule. After 200 or 404, it deletes nothing more in any slot.
@@ -1281,6 +1313,7 @@ paths:
   /v1/admin/holds/{hold}:
     put:
       operationId: setHold
+      x-errors: [conflict]
       tags:
       - admin
       summary: Sets a legal hold on all present and future channels that match a filter.
@@ -1319,6 +1352,9 @@ paths:
           $ref: '#/components/responses/Error'
     delete:
       operationId: liftHold
+      x-errors: [not_found]
+      x-example:
+        query: reason=settled
       tags:
       - admin
       summary: Lifts a legal hold. After 200 or 404, no slot has it.
@@ -1381,6 +1417,7 @@ paths:
   /v1/consumers/{name}:
     put:
       operationId: setConsumer
+      x-errors: [bad_position, unknown_history, conflict, not_found]
       tags:
       - consumers
       summary: Creates a consumer, or confirms that it has applied all changes up to a cursor.
@@ -1420,6 +1457,7 @@ paths:
           $ref: '#/components/responses/Error'
     get:
       operationId: getConsumer
+      x-errors: [not_found]
       tags:
       - consumers
       summary: Returns a consumer, and the cursor at which it continues.
@@ -1442,6 +1480,7 @@ paths:
           $ref: '#/components/responses/Error'
     delete:
       operationId: removeConsumer
+      x-errors: [not_found]
       tags:
       - consumers
       summary: Removes a consumer. Needs the token that created it, or the role `admin`.
@@ -1517,6 +1556,7 @@ paths:
   /v1/slots/{slot}:
     get:
       operationId: getSlot
+      x-errors: [not_found]
       x-stability: unstable
       tags:
       - cluster
@@ -1544,6 +1584,7 @@ paths:
   /v1/slots/{slot}/local:
     get:
       operationId: getLocalSlot
+      x-errors: [not_found]
       x-stability: unstable
       tags:
       - cluster
@@ -1571,6 +1612,9 @@ paths:
   /v1/admin/slots/{slot}:transfer-leader:
     post:
       operationId: transferLeader
+      x-errors: [not_found, conflict]
+      x-example:
+        body: {}
       x-stability: unstable
       tags:
       - admin
@@ -1606,6 +1650,9 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/messages:tail:
     get:
       operationId: tailMessages
+      x-errors: [bad_position, unknown_history]
+      x-example:
+        stream: true
       tags:
       - messages
       summary: >-
@@ -1670,6 +1717,9 @@ paths:
   /v1/changes:
     get:
       operationId: followChanges
+      x-errors: [bad_position, unknown_history, conflict, collected]
+      x-example:
+        stream: true
       tags:
       - messages
       summary: >-
@@ -1748,6 +1798,9 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/messages:export:
     get:
       operationId: exportMessages
+      x-errors: [bad_range]
+      x-example:
+        query: end_seq=3
       tags:
       - messages
       summary: >-
@@ -1791,6 +1844,7 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/retention:
     put:
       operationId: setRetention
+      x-errors: [conflict]
       tags:
       - channels
       summary: Sets the retention limits of a channel. All limits are replaced.
@@ -1938,6 +1992,7 @@ paths:
   /v1/admin/log:compact:
     post:
       operationId: compactAllLogs
+      x-errors: [not_found]
       x-stability: unstable
       tags:
       - admin
@@ -1970,6 +2025,11 @@ paths:
   /v1/admin/slots/{slot}:full-sync:
     post:
       operationId: startFullSync
+      x-errors: [not_found, conflict]
+      x-example:
+        body: {node: 9}
+        status: 404
+        because: node 9 has no replica
       x-stability: unstable
       tags:
       - admin
@@ -2003,6 +2063,7 @@ paths:
   /v1/admin/delete-log:collect:
     post:
       operationId: collectDeleteLog
+      x-errors: [not_found]
       x-stability: unstable
       tags:
       - admin
@@ -2040,6 +2101,7 @@ paths:
   /v1/admin/checks:
     post:
       operationId: startCheck
+      x-errors: [not_found, conflict]
       x-stability: unstable
       tags:
       - admin
@@ -2077,6 +2139,9 @@ paths:
   /v1/admin/backup:
     get:
       operationId: getBackup
+      x-errors: [not_found, conflict]
+      x-example:
+        output: backup.lethe
       tags:
       - admin
       summary: Returns a full or a differential backup, for `lethed restore`.
@@ -2124,6 +2189,11 @@ paths:
   /v1/admin/backup:confirm:
     post:
       operationId: confirmBackup
+      x-errors: [conflict]
+      x-example:
+        body: {cluster_id: 680f978c753e42c5, full: true, ended_at: 1767225600000}
+        status: 409
+        because: that backup is of another cluster
       tags:
       - admin
       summary: Records that you have saved a complete backup, for `last_backup` of `/v1/cluster`.
@@ -2151,6 +2221,7 @@ paths:
   /v1/admin/compactions:
     post:
       operationId: startCompaction
+      x-errors: [not_found, conflict]
       x-stability: unstable
       tags:
       - admin
@@ -2190,6 +2261,10 @@ paths:
   /v1/jobs/{job_id}:cancel:
     post:
       operationId: cancelJob
+      x-errors: [not_found, conflict]
+      x-example:
+        status: 409
+        because: the job has ended
       tags:
       - admin
       summary: >-
@@ -2267,6 +2342,9 @@ paths:
   /v1/jobs/{job_id}/certificate:
     get:
       operationId: getJobCertificate
+      x-errors: [not_found, conflict, held]
+      x-example:
+        query: wait=45s
       tags:
       - admin
       summary: Returns a signed certificate that all nodes have purged what a job deleted.
@@ -2296,6 +2374,7 @@ paths:
   /v1/jobs/{job_id}:
     get:
       operationId: getJob
+      x-errors: [not_found]
       tags:
       - admin
       summary: >-
@@ -2332,6 +2411,11 @@ paths:
   /v1/admin/nodes:
     post:
       operationId: addNode
+      x-errors: [not_found, conflict]
+      x-example:
+        body: {name: host4, address: "localhost:11114", dry_run: true}
+        status: 409
+        because: no node runs at that address
       x-stability: unstable
       tags:
       - admin
@@ -2381,6 +2465,9 @@ paths:
   /v1/admin/nodes/{node_id}:drain:
     post:
       operationId: drainNode
+      x-errors: [not_found, conflict, needs_quorum]
+      x-example:
+        body: {dry_run: true}
       x-stability: unstable
       tags:
       - admin
@@ -2425,6 +2512,11 @@ paths:
   /v1/admin/nodes/{node_id}:undrain:
     post:
       operationId: undrainNode
+      x-errors: [not_found, conflict]
+      x-example:
+        body: {dry_run: true}
+        status: 409
+        because: the node is not drained
       x-stability: unstable
       tags:
       - admin
@@ -2469,6 +2561,9 @@ paths:
   /v1/admin/nodes/{node_id}:
     delete:
       operationId: removeNode
+      x-errors: [not_found, conflict, needs_quorum]
+      x-example:
+        query: dry_run=true
       x-stability: unstable
       tags:
       - admin
@@ -2533,6 +2628,9 @@ paths:
           $ref: '#/components/responses/Error'
     post:
       operationId: placeSlots
+      x-errors: [conflict, needs_quorum]
+      x-example:
+        body: {dry_run: true}
       x-stability: unstable
       tags:
       - admin
@@ -2578,6 +2676,11 @@ paths:
   /v1/admin/upgrade:finalize:
     post:
       operationId: finalizeUpgrade
+      x-errors: [conflict]
+      x-example:
+        body: {dry_run: true}
+        status: 409
+        because: no node runs a new version
       x-stability: unstable
       tags:
       - admin
@@ -2678,6 +2781,10 @@ paths:
   /v1/alarms/{alarm_id}:clear:
     post:
       operationId: clearAlarm
+      x-errors: [not_found, conflict]
+      x-example:
+        status: 404
+        because: there is no such alarm
       x-stability: unstable
       tags:
       - admin
@@ -2935,6 +3042,8 @@ paths:
   /channel/max_message_seq:
     get:
       operationId: wukongGetLastSeq
+      x-example:
+        query: channel_id=group1&channel_type=2
       tags:
       - wukongim
       summary: Returns the last seq of a channel, or 0 if it has none.
@@ -3235,6 +3344,8 @@ components:
       - disk_full
       - outcome_unknown
       - internal
+      x-common: [bad_request, bad_json, bad_parameter, bad_channel, unauthorized, forbidden, no_route, method_not_allowed,
+        not_acceptable, too_large, unsupported_media_type, headers_too_large]
       x-enumDescriptions:
         bad_request: '400: the request is malformed'
         bad_json: '400: the request body is not valid JSON for this route'

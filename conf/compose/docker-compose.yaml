@@ -11,7 +11,7 @@ x-node: &node
   # Checks that the process responds. A restart would not help against a lost majority (/readyz).
   healthcheck:
     test: ["CMD", "lethectl", "health", "--server", "localhost:5001", "--timeout", "3s"]
-    interval: 5s
+    interval: 30s
     timeout: 5s
     retries: 3
     start_period: 30s

@@ -81,7 +81,7 @@ guide-check: all ## run the commands of the pages in docs, and compare their out
 	$(Q)$(RUN_SUITE).system.guides.run $(T)
 
 .PHONY: reference
-reference: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl ## regenerate conf/lethe.yaml, and the pages for options, lethectl and metrics
+reference: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl ## regenerate conf/lethe.yaml, and the pages for routes, options, lethectl and metrics
 	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/make-reference
 
 .PHONY: valgrind

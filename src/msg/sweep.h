@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The sweep of a slot (README.md, "How the name of a sender goes"). The leader (node/upkeep/sender_sweep.c) runs it
+/* The sweep of a slot (README.md, "How sender names are garbage-collected"). The leader (node/upkeep/sender_sweep.c) runs it
  * step by step, and proposes the DROP_SENDERS commands that it returns.
  *
  * A step reads a few thousand rows at most. No snapshot and no iterator stays open between two steps, so a sweep delays

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Applies DROP_SENDERS, in the two steps of README.md, "How the name of a sender goes".
+/* Applies DROP_SENDERS, in the two steps of README.md, "How sender names are garbage-collected".
  *
  * The row cannot be removed together with the user's last message. A job finds the channels of a user through these
  * rows, and its certificate also covers what was deleted there before. So a row stays until all nodes have purged those

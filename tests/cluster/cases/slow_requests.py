@@ -34,7 +34,9 @@ def ask(node, method, target, body=None):
 
 
 def expect_cause(fields, cause, **others):
-    expect(fields.items() >= {"cause": cause, "trace_id": TRACE.split("-")[1], **others}.items(), f"not {cause}: {fields}")
+    expect(
+        fields.items() >= {"cause": cause, "trace_id": TRACE.split("-")[1], **others}.items(), f"not {cause}: {fields}"
+    )
 
 
 def roles(cluster):

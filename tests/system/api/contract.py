@@ -207,6 +207,11 @@ class Contract:
         codes = self.document["components"]["schemas"]["Code"]["x-enumDescriptions"]
         equal(int(codes[problem["code"]].split(":")[0]), reply.status, f"{where}: the status of {problem['code']}")
         equal(problem["request_id"], reply.headers["x-request-id"], where)
+        operation = (self.find(reply.target)[1] or {}).get(
+            "get" if reply.method == "HEAD" else reply.method.lower(), {}
+        )
+        known = self.document["components"]["schemas"]["Code"]["x-common"] + operation.get("x-errors", [])
+        check(reply.status >= 500 or problem["code"] in known, where, f"x-errors lacks {problem['code']}")
         needed = {401: "www-authenticate", 405: "allow", 503: "retry-after"}.get(reply.status)
         check(needed is None or needed in reply.headers, where, f"lacks the header '{needed}'")
 

@@ -16,12 +16,15 @@ from tests.lib import ROOT, Runner, Skip, ask, background, check, equal, free_po
 from .run import faults_by_section, read_page, run_script
 
 PAGE = pathlib.Path(ROOT, "README.md").read_text(encoding="utf-8")
-DOCKER_DEMO = "docker build --target demo -t lethe-demo . && docker run --rm lethe-demo"
+DOCKER_SERVER = (
+    "docker build -t lethe . && docker run -d --name lethe -p 127.0.0.1:5001:5001"
+    " -e LETHE_HTTP_LISTEN=0.0.0.0:5001 -e LETHE_AUTH_ALLOW_INSECURE=true lethe"
+)
 RUN_HERE = {"make run", "make assistant", "make chat"}
 # {command: (the file that runs it, a pattern for the place)}
 RUN_ELSEWHERE = {
     "make demo": ("scripts/mk/platform.mk", r"GOALS \?= demo "),
-    DOCKER_DEMO: ("tests/system/docker/demo.py", r"DOCKER_DEMO\.replace"),
+    DOCKER_SERVER: ("tests/system/docker/demo.py", r"DOCKER_SERVER\.replace"),
     "make test": (".ci/run", r'"make test" '),
 }
 NOT_COMMANDS = {"#>", "VACUUM FULL", "sync_interval: always"}
