@@ -970,6 +970,11 @@ paths:
       - $ref: '#/components/parameters/operator'
       - $ref: '#/components/parameters/reason'
       - $ref: '#/components/parameters/include_automatic'
+      - name: erase
+        in: query
+        description: If true, only the records of erasures, open or not. This also makes `include_automatic` true by default.
+        schema:
+          type: boolean
       - $ref: '#/components/parameters/since'
       - $ref: '#/components/parameters/until'
       - $ref: '#/components/parameters/limit'
@@ -1511,7 +1516,9 @@ paths:
       parameters:
       - name: reports
         in: query
-        description: Also asks each node for its `report`, and lists those that are `unreachable`. This takes at most a second.
+        description: >-
+          Also asks each node for its `report`, lists those that are `unreachable`, and gives the `health` of the cluster. A node
+          that hangs delays this by a few seconds.
         schema:
           type: boolean
       - $ref: '#/components/parameters/pretty'
@@ -2293,6 +2300,34 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/Job'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/erasures:
+    get:
+      operationId: listErasures
+      tags:
+      - admin
+      summary: Lists the open erasures, with what each waits for.
+      description: >-
+        An erasure is open until all nodes have purged it, and all consumers have confirmed it. The jobs come first, newest first,
+        and then the deletes and edits with `erase`, by their slot. A token for some channels sees those that it has requested.
+        A page has at most 100 erasures. It can have fewer, or none, although `more` is true.
+      parameters:
+      - $ref: '#/components/parameters/limit'
+      - $ref: '#/components/parameters/cursor'
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The erasures.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Erasures'
         default:
           $ref: '#/components/responses/Error'
   /v1/jobs:
@@ -4855,9 +4890,27 @@ components:
           type: integer
           format: int64
           description: The slots that have a leader, or whose leadership is being handed over.
-        degraded_slot_count:
+        under_replicated_slot_count:
           type: integer
           format: int64
+        health:
+          type: object
+          description: Only with `reports`.
+          properties:
+            serving:
+              type: boolean
+              description: Every slot has a leader, and accepts sends.
+            healthy:
+              type: boolean
+              description: >-
+                The cluster is serving, all nodes are ready, every slot has all its replicas up to date, and no alarm is `active`.
+            summary:
+              type: string
+              description: 'For people, such as: "Serving. Node 3 is down; one more failure stops 64 slots." Its words can change.'
+          required:
+          - serving
+          - healthy
+          - summary
         feature_level:
           type: integer
           format: int64
@@ -4874,7 +4927,7 @@ components:
       - nodes
       - slot_count
       - led_slot_count
-      - degraded_slot_count
+      - under_replicated_slot_count
       - version
     Slot:
       type: object
@@ -4957,7 +5010,7 @@ components:
         undecided:
           type: boolean
           description: The replicas differ, and no state has a majority. Sends are refused.
-        degraded:
+        under_replicated:
           type: boolean
           description: The slot has no leader, or a replica is missing, down or behind.
         view:
@@ -5438,6 +5491,86 @@ components:
       - started_at
       - ended_at
       - item_count
+    Erasure:
+      type: object
+      properties:
+        id:
+          type: string
+          description: The id of the job or the delete.
+        kind:
+          type: string
+          enum:
+          - job
+          - delete
+        started_at:
+          type: integer
+          format: int64
+        operator:
+          type: string
+        reason:
+          type: string
+        message_count:
+          type: integer
+          format: int64
+        applied_everywhere:
+          type: boolean
+        purged_everywhere:
+          type: boolean
+        confirmed_everywhere:
+          type: boolean
+        waits_for:
+          type: array
+          description: The nodes that have not purged it, and the consumers that have not confirmed it and that the token may see.
+          items:
+            type: object
+            properties:
+              node:
+                type: integer
+                format: int64
+              blocked_by:
+                type: array
+                description: What keeps the node from purging, such as `node_down`. Empty if nothing does.
+                items:
+                  type: string
+              consumer:
+                type: string
+        detail:
+          type: string
+          description: What else keeps a job open, for example that it is still deleting.
+      required:
+      - id
+      - kind
+      - started_at
+      - operator
+      - reason
+      - message_count
+      - applied_everywhere
+      - purged_everywhere
+      - confirmed_everywhere
+      - waits_for
+    Erasures:
+      type: object
+      properties:
+        erasures:
+          type: array
+          items:
+            $ref: '#/components/schemas/Erasure'
+        more:
+          type: boolean
+        next_cursor:
+          type:
+          - string
+          - 'null'
+        unknown:
+          type:
+          - string
+          - 'null'
+          description: Why the page may lack erasures, or what they wait for. null if it is complete.
+      required:
+      - erasures
+      - more
+      - next_cursor
+      - unknown
     Jobs:
       type: object
       properties:

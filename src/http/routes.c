@@ -110,8 +110,7 @@ const struct route routes[] = {
      .offers = JSON, .parameters = "wait_for wait"},
     {"GET", "/v1/deletes", "deletes", deletes_run, ROLE_READ | ACCESS_IN_BODY, .offers = LISTED,
      .parameters = "slot since_index channel_type channel_id channel_prefix operator reason include_automatic "
-                   "since until limit "
-                   "cursor consistency"},
+                   "erase since until limit cursor consistency"},
 
     {"POST", "/v1/messages:count", "count_selected", selector_count_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
      .offers = JSON, .takes = TAKES_JSON, .members = SELECTOR},
@@ -180,6 +179,7 @@ const struct route routes[] = {
      .members = "slot"},
     {"POST", "/v1/jobs/{job_id}:cancel", "cancel_job", job_cancel_run, SEES_JOB, .offers = JSON,
      .takes = MAYBE_JSON},
+    {"GET", "/v1/erasures", "erasures", erasures_run, SEES_JOB, .offers = JSON, .parameters = "limit cursor"},
     {"GET", "/v1/jobs", "jobs", jobs_run, SEES_JOB, .offers = JSON, .parameters = "state limit cursor"},
     {"GET", "/v1/jobs/{job_id}/certificate", "job_certificate", job_certificate_run, SEES_JOB,
      .offers = JSON, .parameters = "wait"},

@@ -135,10 +135,11 @@ struct node_slot {
     bool diverged; /* a majority has another digest than this replica */
     /* Leader: the replicas differ and no state has a majority; appends are refused */
     bool undecided;
-    bool replaying;  /* the replica is still applying the log that it had at startup */
-    bool read_only;  /* writes are refused because of damaged data */
-    bool uncopyable; /* this is the only copy, and damaged rows prevent copying it to other nodes */
-    bool degraded;   /* the slot has no leader, or a replica is missing, down or behind */
+    bool replaying;        /* the replica is still applying the log that it had at startup */
+    bool read_only;        /* writes are refused because of damaged data */
+    bool uncopyable;       /* this is the only copy, and damaged rows prevent copying it to other nodes */
+    bool refuses_appends;  /* leader: because of read_only, or for lack of space */
+    bool under_replicated; /* the slot has no leader, or a replica is missing, down or behind */
     /* `leader` is 0 only because leadership is being transferred. The slot counts as having a leader */
     bool in_handover;
     /* Number of nodes that should have a replica, by the member table. Until all have one, voters_count is lower. */
@@ -466,12 +467,12 @@ struct node_cluster {
     node_id self;
     uint64_t incarnation, boot;
     uint32_t slots_total;
-    uint32_t slots_with_leader; /* including those whose leadership is being transferred */
-    uint32_t slots_replaying;   /* slots whose replica here is still applying the log that it had at startup */
-    uint32_t slots_degraded;    /* without a leader, or a replica is missing, down or behind */
-    uint32_t slots_read_only;   /* slots led by this node that refuse writes because of damaged data */
-    uint32_t first_read_only;   /* the first such slot */
-    uint32_t slots_halted;      /* those of them that answer no reads either */
+    uint32_t slots_with_leader;      /* including those whose leadership is being transferred */
+    uint32_t slots_replaying;        /* slots whose replica here is still applying the log that it had at startup */
+    uint32_t slots_under_replicated; /* without a leader, or a replica is missing, down or behind */
+    uint32_t slots_read_only;        /* slots led by this node that refuse writes because of damaged data */
+    uint32_t first_read_only;        /* the first such slot */
+    uint32_t slots_halted;           /* those of them that answer no reads either */
     /* Slots led by this node whose only copy is too damaged to be copied to other nodes, and the first such slot */
     uint32_t slots_uncopyable, first_uncopyable;
     uint32_t slots_full; /* slots led by this node that refuse appends for lack of disk space */

@@ -211,6 +211,7 @@ static void update_view(struct group *group, struct node_slot *view)
     view->undecided = status.role == RAFT_LEADER && group->is_undecided;
     bool is_only_voter_halted = replica_is_halted(group) && group_is_only_voter(group); /* no other node can lead */
     view->read_only = view->undecided || is_only_voter_halted;
+    view->refuses_appends = view->read_only || space_refuses_appends(group);
     view->replaying = is_replaying(group) && !status.installing;
     view->uncopyable = status.role == RAFT_LEADER && group->is_uncopyable;
 
@@ -441,7 +442,7 @@ static bool has_leader_or_handover(const struct node *node, const struct node_sl
 
 /* Returns whether the slot lacks a leader, or a replica is missing, down or behind. Only the leader knows whether
  * replicas are behind. Call it under view_lock. */
-static bool slot_is_degraded(const struct node_slot *view, const struct node *node, uint64_t now_ms)
+static bool slot_is_under_replicated(const struct node_slot *view, const struct node *node, uint64_t now_ms)
 {
     if (!has_leader_or_handover(node, view, now_ms))
         return true;
@@ -497,7 +498,7 @@ bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_
     uint64_t now_ms = node_now_us(node) / 1000;
 
     /* These three fields depend on the time and on which nodes are up, so they are computed now. */
-    ret->degraded = slot_is_degraded(ret, node, now_ms);
+    ret->under_replicated = slot_is_under_replicated(ret, node, now_ms);
     ret->in_handover = leader_of(node, ret, now_ms) == 0 && is_in_handover(node, ret, now_ms);
     ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
@@ -632,7 +633,7 @@ static void count_slots(const struct node *node, uint64_t now_ms, struct node_cl
         node_id leader = leader_of(node, view, now_ms);
         ret->slots_with_leader += has_leader_or_handover(node, view, now_ms);
         ret->slots_replaying += view->replaying;
-        ret->slots_degraded += slot_is_degraded(view, node, now_ms);
+        ret->slots_under_replicated += slot_is_under_replicated(view, node, now_ms);
 
         if (view->read_only && ret->slots_read_only == 0)
             ret->first_read_only = i;

@@ -632,13 +632,13 @@ static enum step expect_copies(struct founding *founding, node_id id, uint64_t u
     struct node_copies copies = node_get_copies(live(founding, id));
     struct node_cluster *cluster = alloc(sizeof(*cluster));
     node_get_cluster(live(founding, id), cluster);
-    uint32_t degraded = cluster->slots_degraded;
+    uint32_t under_replicated = cluster->slots_under_replicated;
     uint32_t wanted = MIN(world->nodes, (uint32_t)world->options.node.replica_count);
     free(cluster);
-    if (copies.up == up && copies.wanted == wanted && degraded == (up < wanted ? world->slots : 0))
+    if (copies.up == up && copies.wanted == wanted && under_replicated == (up < wanted ? world->slots : 0))
         return STEP_OK;
-    world_fail(world, "node %llu counts %u of %u copies, and %u degraded slots", LLU(id), copies.up, copies.wanted,
-               degraded);
+    world_fail(world, "node %llu counts %u of %u copies, and %u under-replicated slots", LLU(id), copies.up,
+               copies.wanted, under_replicated);
     return STEP_FAILED;
 }
 

@@ -124,6 +124,7 @@ int ctl_run_edit(struct ctl *ctl);
 int ctl_run_channel_list(struct ctl *ctl);
 int ctl_run_get(struct ctl *ctl);
 int ctl_run_delete(struct ctl *ctl);
+int ctl_run_erasure_list(struct ctl *ctl);
 int ctl_run_delete_log_list(struct ctl *ctl);
 int ctl_run_delete_log_show(struct ctl *ctl);
 int ctl_run_certificate_get(struct ctl *ctl);

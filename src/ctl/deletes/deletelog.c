@@ -152,6 +152,7 @@ static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
     const struct ctl_flags *flags = &ctl->flags;
     const char *const filters[][2] = {{"operator", flags->operator_name},
                                       {"reason", flags->reason},
+                                      {"erase", flags->is_erasing ? "true" : NULL},
                                       {"include_automatic", flags->includes_automatic ? "true" : NULL},
                                       {"channel_prefix", flags->channel_prefix},
                                       {"since", flags->since},

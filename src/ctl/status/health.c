@@ -2,14 +2,11 @@
 /* The command `health`: checks that servers are alive or ready, or waits until the cluster is healthy.
  *
  * A server is one of the addresses that lethectl was given. It is alive if it answers, and ready if it can serve
- * requests. A slot is degraded if it lacks a replica, or has one that is behind. */
+ * requests. Whether the cluster is healthy is decided by the server. */
 #include "ctl/common/show.h"
-#include "ctl/status/replicas.h"
 #include "sys/clock.h"
 
-#include <inttypes.h>
-
-enum { POLL_MS = 200, ASK_TIMEOUT_MS = 3000 };
+enum { POLL_MS = 200, ASK_TIMEOUT_MS = 5000 };
 
 /* Asks the server with the index `server` whether it is alive, or with asks_ready, whether it is ready. Appends "ok" or
  * the problem, preceded by the server's URL if shows_url is set. `reply` is only a buffer, which the caller can reuse.
@@ -70,29 +67,6 @@ static int ask_all(struct ctl *ctl)
     return code == CTL_OK ? write_code : code;
 }
 
-/* A callback of ctl_each_replica: counts the replicas whose state their leader does not know, in the uint64_t at
- * arg. */
-static void count_unknown(const struct ctl_replica *replica, void *arg)
-{
-    uint64_t *count = arg;
-    *count += !replica->is_known;
-}
-
-/* Returns whether every node in `cluster`, the reply to CTL_CLUSTER_REPORTS_PATH, is ready. If not, writes the first
- * problem to *why. */
-static bool are_nodes_ready(const json_t *cluster, struct buf *why)
-{
-    JTREE_EACH (node, json_object_get(cluster, "nodes")) {
-        const char *problem = ctl_node_problem(cluster, node);
-        if (problem != NULL) {
-            buf_clear(why);
-            buf_printf(why, "node %" PRIu64 ": %s", jtree_get_u64(node, "id", 0), problem);
-            return false;
-        }
-    }
-    return true;
-}
-
 /* Returns whether every given server is ready. Writes the answer of the last one that was asked to *why. */
 static bool are_servers_ready(struct ctl *ctl, struct buf *why)
 {
@@ -107,59 +81,28 @@ static bool are_servers_ready(struct ctl *ctl, struct buf *why)
     return is_ready;
 }
 
-/* Returns whether all servers and nodes are ready, and every slot has a leader and all its replicas. Writes a summary,
- * or the first problem, to *summary. */
+/* Returns whether all given servers are ready, and the cluster is healthy. Writes the cluster's summary, or the problem
+ * of a server, to *summary. */
 static bool check_health(struct ctl *ctl, struct buf *summary)
 {
-    if (!are_servers_ready(ctl, summary))
-        return false;
-
-    /* The servers may be only some of the cluster's nodes, so ask one of them about all nodes. If the request fails,
-     * `cluster` stays NULL. are_nodes_ready then finds no problem, all counts are 0, and http_status decides the
-     * result. */
     json_t *cluster = NULL;
     int http_status = ctl_get_quietly(ctl, CTL_CLUSTER_REPORTS_PATH, &cluster);
-    if (!are_nodes_ready(cluster, summary)) {
-        json_decref(cluster);
-        return false;
+    const json_t *health = json_object_get(cluster, "health");
+    bool is_healthy = jtree_get_bool(health, "healthy", false);
+
+    /* A server may be in no cluster, or in another one, so each is asked too. Its problem is also the better text if
+     * none has told the state of the cluster. */
+    bool has_unready_server = (is_healthy || health == NULL) && !are_servers_ready(ctl, summary);
+    if (!has_unready_server) {
+        buf_clear(summary);
+        if (health == NULL)
+            buf_printf(summary, "the state of the cluster is unknown: status %d", http_status);
+        else
+            client_append_printable(bytes_of_string(jtree_get_text(health, "summary", "")), summary);
     }
 
-    uint64_t slot_count = jtree_get_u64(cluster, "slot_count", 0);
-    uint64_t slots_with_leader = jtree_get_u64(cluster, "led_slot_count", 0);
-    uint64_t degraded_slots = jtree_get_u64(cluster, "degraded_slot_count", 0);
-
-    /* Only for the summary: how many replicas ("copies") are up in the worst slot, and how many it should have. */
-    const json_t *copies = json_object_get(cluster, "copies");
-    uint64_t copies_up = jtree_get_u64(copies, "up_count", 0);
-    uint64_t copies_wanted = jtree_get_u64(copies, "wanted_count", 0);
-
-    uint64_t unknown_replicas = 0; /* replicas whose state a new leader does not know yet; counted below */
     json_decref(cluster);
-
-    /* The node that has answered can miss a degraded slot, because only a slot's leader knows the state of all its
-     * replicas. So if it reports none, check with /v1/slots, which collects the answers of the leaders. */
-    if (http_status == 200 && degraded_slots == 0) {
-        json_t *slots = NULL;
-        http_status = ctl_get_quietly(ctl, "/v1/slots", &slots);
-        degraded_slots = ctl_count_degraded(slots);
-        ctl_each_replica(slots, count_unknown, &unknown_replicas);
-        json_decref(slots);
-    }
-
-    buf_clear(summary);
-    if (http_status != 200)
-        buf_printf(summary, "the state of the cluster is unknown: status %d", http_status);
-    else if (degraded_slots == 0 && unknown_replicas > 0)
-        buf_append_string(summary, "the state of some replicas is not known yet");
-    else
-        buf_printf(summary, "%" PRIu64 " of %s with a leader, %" PRIu64 " degraded", slots_with_leader,
-                   client_plural(slot_count, "slot").text, degraded_slots);
-    if (copies_up < copies_wanted)
-        buf_printf(summary, "; %" PRIu64 " of %" PRIu64 " copies up", copies_up, copies_wanted);
-
-    bool has_all_leaders = slot_count > 0 && slots_with_leader == slot_count;
-    bool has_all_replicas = degraded_slots == 0 && unknown_replicas == 0;
-    return http_status == 200 && has_all_leaders && has_all_replicas;
+    return is_healthy && !has_unready_server;
 }
 
 /* Polls until the cluster is healthy, or the time given with --wait is over, and prints the result. Meanwhile a
@@ -182,14 +125,18 @@ static int wait_until_healthy(struct ctl *ctl)
     client_line_end(&progress);
 
     const char *json = is_healthy ? "{\"healthy\":true}" : "{\"healthy\":false}";
+    struct buf line = BUF_INIT;
+    buf_printf(&line, "%s\n", buf_string(&summary));
+
     int code = CTL_OK;
     if (ctl->is_json)
         code = ctl_write_json(ctl, bytes_of_string(json), /* list */ NULL);
     else if (is_healthy)
-        code = ctl_write(bytes_of_string("healthy\n"));
+        code = ctl_write(buf_bytes(&line));
     if (code == CTL_OK && !is_healthy)
         code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s", buf_string(&summary));
 
+    buf_done(&line);
     buf_done(&summary);
     return code;
 }

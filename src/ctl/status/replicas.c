@@ -37,14 +37,6 @@ static struct ctl_replica replica_of(const json_t *slot, const json_t *replica)
     };
 }
 
-uint64_t ctl_count_degraded(const json_t *slots)
-{
-    uint64_t count = 0;
-    JTREE_EACH (slot, json_object_get(slots, "slots"))
-        count += jtree_get_bool(slot, "degraded", false);
-    return count;
-}
-
 void ctl_each_replica(const json_t *slots, void (*on_replica)(const struct ctl_replica *replica, void *arg), void *arg)
 {
     JTREE_EACH (slot, json_object_get(slots, "slots")) {

@@ -17,9 +17,6 @@ struct ctl_replica {
     const char *role, *state, *consistency_check_result; /* borrowed from the reply to /v1/slots */
 };
 
-/* Counts the slots that lack a replica or have one that is behind, according to their leaders. `slots` is the reply
- * to /v1/slots. */
-uint64_t ctl_count_degraded(const json_t *slots);
 /* Calls on_replica for every replica in `slots`, the reply to /v1/slots. For a slot without a leader, it is called
  * once, with the state "leaderless". For a slot whose leader did not answer, it is called only for the leader, with
  * the state "unseen". */

@@ -24,20 +24,16 @@ enum { LAGGING_ROWS = 10, LIST_TIMEOUT_MS = 3000 };
 struct replica_totals {
     struct ctl_replica *lagging; /* owned; the replicas that are not up to date, the worst first */
     size_t replicas, up_to_date, lagging_count, leaderless_slots, unseen_slots;
-    size_t lagging_slots; /* the slots that are known to have a replica that is not up to date */
-    uint64_t max_lag, max_lag_slot, max_lag_node;
+    uint64_t max_lag;
 };
 
 struct overview {
     struct ctl *ctl;
     json_t *cluster, *slots;        /* owned: the replies to CTL_CLUSTER_REPORTS_PATH and /v1/slots */
-    json_t *nodes;                  /* borrowed from cluster */
+    json_t *nodes, *health;         /* borrowed from cluster */
     json_t *alarms, *jobs;          /* owned: the replies to /v1/alarms and /v1/jobs; NULL: unknown */
     int alarms_status, jobs_status; /* the HTTP status of these two replies; 0: no valid reply */
     struct replica_totals totals;
-    size_t ready_nodes, alarms_count;
-    uint64_t slots_total, slots_with_leader, degraded_slots;
-    bool is_healthy;
 };
 
 /* The callback of ctl_each_replica: adds a replica to the struct replica_totals at arg. */
@@ -48,25 +44,13 @@ static void add_to_totals(const struct ctl_replica *replica, void *arg)
     totals->replicas++;
     totals->leaderless_slots += is_leaderless;
     totals->unseen_slots += is_unseen;
-
-    if (replica->lag > totals->max_lag) {
-        totals->max_lag = replica->lag;
-        totals->max_lag_slot = replica->slot;
-        totals->max_lag_node = replica->node;
-    }
+    totals->max_lag = MAX(totals->max_lag, replica->lag);
 
     if (ctl_replica_is_current(replica, /* max_lag */ 0)) {
         totals->up_to_date++;
         return;
     }
 
-    /* This replica is not up to date, so its slot lags. Count each slot once: replicas arrive slot by slot, so it is
-     * enough to compare with the previous lagging replica. A placeholder is no evidence of lag. */
-    bool is_new_slot = totals->lagging_count == 0 || totals->lagging[totals->lagging_count - 1].slot != replica->slot;
-    if (is_new_slot && !is_leaderless && !is_unseen)
-        totals->lagging_slots++;
-
-    /* Keep it for the table of lagging replicas, which also shows the placeholders. */
     totals->lagging = alloc_resize(totals->lagging, totals->lagging_count + 1, sizeof(*replica));
     totals->lagging[totals->lagging_count++] = *replica;
 }
@@ -79,31 +63,6 @@ static int compare_worst_first(const void *a, const void *b)
     if (one_receives_copy != two_receives_copy)
         return one_receives_copy ? -1 : 1;
     return one->lag > two->lag ? -1 : one->lag < two->lag;
-}
-
-/* Counts ready nodes, degraded slots and alarms, and decides whether the cluster is healthy. */
-static void assess_health(struct overview *overview)
-{
-    overview->slots_total = jtree_get_u64(overview->cluster, "slot_count", 0);
-    overview->slots_with_leader = jtree_get_u64(overview->cluster, "led_slot_count", 0);
-
-    /* The two replies can disagree on the number of degraded slots: overview->cluster is the view of one node, and
-     * overview->slots comes from the leaders. Take the worse number. */
-    uint64_t degraded_by_one_node = jtree_get_u64(overview->cluster, "degraded_slot_count", 0);
-    uint64_t degraded_by_leaders = ctl_count_degraded(overview->slots);
-    overview->degraded_slots = MAX(degraded_by_one_node, degraded_by_leaders);
-
-    JTREE_EACH (node, overview->nodes)
-        overview->ready_nodes += ctl_node_problem(overview->cluster, node) == NULL;
-    overview->alarms_count = json_array_size(json_object_get(overview->alarms, "alarms"));
-
-    bool are_nodes_ready = overview->ready_nodes == json_array_size(overview->nodes);
-    bool are_slots_whole = overview->slots_with_leader == overview->slots_total && overview->degraded_slots == 0;
-
-    /* An empty list of alarms proves nothing unless every node has answered the request for its alarms. */
-    bool have_all_answered =
-        overview->alarms != NULL && json_array_size(json_object_get(overview->alarms, "unreachable")) == 0;
-    overview->is_healthy = are_nodes_ready && are_slots_whole && overview->alarms_count == 0 && have_all_answered;
 }
 
 /* Collects the state of the cluster. The caller must call overview_done, also after an error. */
@@ -122,11 +81,11 @@ static int overview_fetch(struct ctl *ctl, struct overview *overview)
               compare_worst_first);
 
     overview->nodes = json_object_get(overview->cluster, "nodes");
+    overview->health = json_object_get(overview->cluster, "health");
 
     /* The status is useful even without the alarms and jobs. If these requests fail, the output says "unknown". */
     overview->alarms_status = ctl_get_quietly_within(ctl, "/v1/alarms", LIST_TIMEOUT_MS, &overview->alarms);
     overview->jobs_status = ctl_get_quietly_within(ctl, "/v1/jobs?state=running", LIST_TIMEOUT_MS, &overview->jobs);
-    assess_health(overview);
     return CTL_OK;
 }
 
@@ -137,6 +96,16 @@ static void overview_done(struct overview *overview)
     json_decref(overview->alarms);
     json_decref(overview->jobs);
     free(overview->totals.lagging);
+}
+
+static bool is_healthy(const struct overview *overview)
+{
+    return jtree_get_bool(overview->health, "healthy", false);
+}
+
+static const char *summary_of(const struct overview *overview)
+{
+    return jtree_get_text(overview->health, "summary", "The server has not said whether the cluster is healthy.");
 }
 
 /* ---- as text ------------------------------------------------------------------------------------ */
@@ -156,36 +125,6 @@ static void append_log_sums(const json_t *root, struct buf *out)
 
     buf_printf(out, "logs      %s in %s; %s; %s\n", client_plural(entries, "entry").text, client_size_text(bytes, size),
                client_plural(deletes, "delete record").text, client_plural(channels, "channel").text);
-}
-
-/* Appends the line "replicas": how many are up in the slot that has the fewest, and how many a slot should have. */
-static void append_replicas_line(const json_t *cluster, struct buf *out)
-{
-    const json_t *copies = json_object_get(cluster, "copies");
-    uint64_t up = jtree_get_u64(copies, "up_count", 0), wanted = jtree_get_u64(copies, "wanted_count", 0);
-    buf_printf(out, "replicas  %" PRIu64 " of %" PRIu64 " up in %s\n", up, wanted,
-               up < wanted ? "the weakest slot" : "every slot");
-}
-
-/* Appends the line "lag": in how many slots a replica lags, the worst lag, and where the lag is unknown. */
-static void append_lag(const struct replica_totals *totals, struct buf *out)
-{
-    buf_append_string(out, "lag       ");
-    if (totals->lagging_slots > 0)
-        buf_printf(out, "in %s", client_plural(totals->lagging_slots, "slot").text);
-    else
-        buf_append_string(out, totals->leaderless_slots + totals->unseen_slots == 0 ? "none" : "none seen");
-
-    if (totals->max_lag > 0)
-        buf_printf(out, ", up to %s (slot %" PRIu64 ", node %" PRIu64 ")", client_plural(totals->max_lag, "entry").text,
-                   totals->max_lag_slot, totals->max_lag_node);
-
-    if (totals->leaderless_slots > 0)
-        buf_printf(out, "; unknown in %s without a leader", client_plural(totals->leaderless_slots, "slot").text);
-    if (totals->unseen_slots > 0)
-        buf_printf(out, "; unknown in %s whose leader did not answer",
-                   client_plural(totals->unseen_slots, "slot").text);
-    buf_append_string(out, "\n");
 }
 
 static void append_backup_age(const json_t *backup, struct buf *out)
@@ -280,12 +219,7 @@ static void append_alarms_or_jobs(const char *name, int status, const json_t *re
     }
 
     if (is_section_empty)
-        buf_append_string(out, "none");
-
-    /* The server collects the items from all nodes, so warn if the list may be incomplete. */
-    if (unreachable_nodes > 0)
-        buf_printf(out, "%s%s did not answer", is_section_empty ? "; " : "\n          ",
-                   client_plural(unreachable_nodes, "node").text);
+        buf_append_string(out, unreachable_nodes > 0 ? "none on the nodes that answer" : "none");
     buf_append_string(out, "\n");
 }
 
@@ -376,6 +310,16 @@ static void append_nodes(const struct overview *overview, struct buf *out)
     }
 }
 
+/* Returns whether the replica lags only for a reason that the summary gives: its node is down, or its slot has no
+ * leader that answers. */
+static bool is_told_elsewhere(const struct overview *overview, const struct ctl_replica *replica)
+{
+    JTREE_EACH (item, json_object_get(overview->cluster, "unreachable"))
+        if (jtree_get_u64(item, "node", 0) == replica->node)
+            return true;
+    return strcmp(replica->state, "leaderless") == 0 || strcmp(replica->state, "unseen") == 0;
+}
+
 /* Appends a table of the replicas that are not up to date, if there are any. They are already sorted, the worst first.
  * Without --wide, the table has only the first rows. TRANSFER is the progress of an install. */
 static void append_lagging(const struct overview *overview, struct buf *out)
@@ -383,12 +327,14 @@ static void append_lagging(const struct overview *overview, struct buf *out)
     static const char *const headings[] = {">SLOT", ">NODE", "ROLE", "STATE", ">LAG", "TRANSFER"};
     const struct replica_totals *totals = &overview->totals;
     size_t max_rows = overview->ctl->flags.is_wide ? SIZE_MAX : LAGGING_ROWS;
-    if (totals->lagging_count == 0)
-        return;
+    size_t count = 0;
 
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
-    for (size_t i = 0; i < totals->lagging_count && i < max_rows; i++) {
+    for (size_t i = 0; i < totals->lagging_count; i++) {
         const struct ctl_replica *replica = &totals->lagging[i];
+        if (is_told_elsewhere(overview, replica) || ++count > max_rows)
+            continue;
+
         struct buf transfer = BUF_INIT;
         ctl_append_transfer(replica, &transfer);
         ctl_add_number(table, replica->slot);
@@ -400,28 +346,28 @@ static void append_lagging(const struct overview *overview, struct buf *out)
         buf_done(&transfer);
     }
 
-    buf_append_string(out, "\n");
-    client_table_print(table, out);
-    if (totals->lagging_count > max_rows)
-        buf_printf(out, "and %zu more, see lethectl replica list --lagging\n", totals->lagging_count - max_rows);
+    if (count > max_rows)
+        buf_printf(out, "\nthe worst %zu of %zu replicas that lag; --wide shows all", max_rows, count);
+    if (count > 0) {
+        buf_append_string(out, "\n");
+        client_table_print(table, out);
+    }
     client_table_free(table);
 }
 
-/* Appends the text output of `status`: the summary lines, and then the tables of nodes and of lagging replicas. */
+/* Appends the text output of `status`: the summary, a line for each other fact, and the tables of nodes and of lagging replicas. */
 static void append_overview(const struct overview *overview, struct buf *out)
 {
     char time[CLOCK_TEXT_SIZE];
     clock_format(clock_wall_ms(), time);
 
-    buf_printf(out, "cluster   %s, version %s, %s: %s\n", jtree_get_text(overview->cluster, "cluster_name", "-"),
-               jtree_get_text(overview->cluster, "version", "-"), time,
-               overview->is_healthy ? "healthy" : "NOT HEALTHY");
-    buf_printf(out, "nodes     %zu: %zu ready\n", json_array_size(overview->nodes), overview->ready_nodes);
-    buf_printf(out, "slots     %" PRIu64 ": %" PRIu64 " with a leader, %" PRIu64 " degraded\n", overview->slots_total,
-               overview->slots_with_leader, overview->degraded_slots);
-
-    append_replicas_line(overview->cluster, out);
-    append_lag(&overview->totals, out);
+    client_append_printable(bytes_of_string(summary_of(overview)), out);
+    uint64_t replicas = jtree_get_u64(json_object_get(overview->cluster, "copies"), "wanted_count", 0);
+    buf_printf(out, "\n\ncluster   %s, version %s, %s with %s each, at %s\n",
+               jtree_get_text(overview->cluster, "cluster_name", "-"),
+               jtree_get_text(overview->cluster, "version", "-"),
+               client_plural(jtree_get_u64(overview->cluster, "slot_count", 0), "slot").text,
+               client_plural(replicas, "replica").text, time);
     append_backup(overview->cluster, out);
     append_log_sums(overview->slots, out);
     append_alarms_or_jobs("alarms", overview->alarms_status, overview->alarms, /* state */ NULL, out);
@@ -465,14 +411,14 @@ static json_t *overview_json(const struct overview *overview)
     for (size_t i = 0; i < totals->lagging_count; i++)
         json_array_append_new(lagging, ctl_replica_json(&totals->lagging[i]));
 
-    json_t *slots = JTREE_OBJECT({"total", jtree_u64(overview->slots_total)},
-                                 {"with_leader", jtree_u64(overview->slots_with_leader)},
-                                 {"degraded", jtree_u64(overview->degraded_slots)});
+    json_t *slots = JTREE_OBJECT({"total", jtree_u64(jtree_get_u64(overview->cluster, "slot_count", 0))},
+                                 {"with_leader", jtree_u64(jtree_get_u64(overview->cluster, "led_slot_count", 0))});
     json_t *replicas = JTREE_OBJECT({"total", jtree_u64(totals->replicas - placeholders)},
                                     {"up_to_date", jtree_u64(totals->up_to_date)},
                                     {"max_lag", jtree_u64_if_known(placeholders == 0, totals->max_lag)});
 
-    return JTREE_OBJECT({"healthy", json_boolean(overview->is_healthy)},
+    return JTREE_OBJECT({"serving", json_boolean(jtree_get_bool(overview->health, "serving", false))},
+                        {"healthy", json_boolean(is_healthy(overview))}, {"summary", jtree_text(summary_of(overview))},
                         {"cluster_name", jtree_text(jtree_get_text(overview->cluster, "cluster_name", ""))},
                         {"slots", slots}, {"replicas", replicas}, {"nodes", nodes}, {"lagging", lagging},
                         {"copies", member_or_null(overview->cluster, "copies")},
@@ -497,7 +443,7 @@ static int fetch_and_append_status(struct ctl *ctl, struct buf *out)
         append_overview(&overview, out);
     }
 
-    if (code == CTL_OK && !overview.is_healthy)
+    if (code == CTL_OK && !is_healthy(&overview))
         code = CTL_REFUSED;
     overview_done(&overview);
     return code;

@@ -13,6 +13,7 @@
 #include "http/cluster/handlers.h"
 #include "http/cluster/metrics.h"
 #include "http/cluster/reports.h"
+#include "http/cluster/summary.h"
 #include "text/jtree.h"
 #include "http/request/reply.h"
 #include "sys/clock.h"
@@ -78,7 +79,7 @@ static json_t *cluster_json(struct request *req, const struct node_cluster *clus
         {"last_backup", last_backup_json(http_node(req->http), NODE_BACKUP_ANY)},
         {"last_full_backup", last_backup_json(http_node(req->http), NODE_BACKUP_FULL)},
         {"slot_count", jtree_u64(cluster->slots_total)}, {"led_slot_count", jtree_u64(cluster->slots_with_leader)},
-        {"degraded_slot_count", jtree_u64(cluster->slots_degraded)},
+        {"under_replicated_slot_count", jtree_u64(cluster->slots_under_replicated)},
         {"feature_level", jtree_u64(cluster->feature_level)}, {"served_by", jtree_u64(cluster->self)},
         {"version", jtree_text(LETHE_VERSION)});
 }
@@ -93,33 +94,6 @@ static json_t *report_json(const struct node_report *report)
     return JTREE_OBJECT({"ready", json_boolean(is_ready)},
                         {"detail", is_ready ? NULL : jtree_text(report->readiness.text)},
                         {"certificate_key", jtree_text(key)});
-}
-
-/* Runs when the reports of all nodes have been collected. Replies with the cluster, and adds each report to its
- * node. The reports are in the same order as the nodes. */
-static void reply_with_reports(struct request *req, const struct reports *reports)
-{
-    json_t *root = cluster_json(req, reports->cluster), *nodes = json_object_get(root, "nodes");
-
-    for (uint32_t i = 0; i < reports->count; i++)
-        if (reports->nodes[i].failure == NULL)
-            json_object_set_new(json_array_get(nodes, i), "report", report_json(&reports->nodes[i].report));
-
-    json_object_set_new(root, "unreachable", reports_unreachable_json(reports));
-    reply_json_take(req, 200, root);
-}
-
-/* GET /v1/cluster. It asks the other nodes only if the parameter `reports` is set. */
-void cluster_run(struct request *req)
-{
-    struct why why = {.err = OK};
-    bool wants_reports = false;
-    if (query_bool(&req->query, "reports", &wants_reports, &why) != OK)
-        reply_problem(req, why.err, &why);
-    else if (wants_reports)
-        reports_collect(req, reply_with_reports, /* arg */ NULL);
-    else
-        reply_json_take(req, 200, cluster_json(req, get_cluster(req)));
 }
 
 /* ---- slots ---------------------------------------------------------------------------------------- */
@@ -192,8 +166,9 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local_route, cons
                         {"digest_index", jtree_u64_if_known(slot->has_counts, slot->digest_index)},
                         {"channel_count", jtree_u64_if_known(slot->has_counts, slot->channels)},
                         {"replica_state", jtree_text(node_slot_state_slug(slot))},
-                        {"undecided", json_boolean(slot->undecided)}, {"degraded", json_boolean(slot->degraded)},
-                        {"view", jtree_text(view_name)}, {"replicas", replicas});
+                        {"undecided", json_boolean(slot->undecided)},
+                        {"under_replicated", json_boolean(slot->under_replicated)}, {"view", jtree_text(view_name)},
+                        {"replicas", replicas});
 }
 
 /* Copies this node's view of a slot. Unless req->is_long is set, it does not wait for the disk, and may leave the
@@ -231,6 +206,7 @@ struct slot_walk {
     struct node_slot *view;          /* buffer for the view of one slot */
     void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leader_view);
     request_handler *on_end;
+    struct slot_tally *tally; /* in arena; for cluster_run */
     /* For slots_check_stop: */
     request_handler *on_safe;
     struct why refusal;        /* why this node must not stop; err OK: no slot has given a reason */
@@ -371,6 +347,54 @@ void slots_run(struct request *req)
     walk->on_end = finish_slot_list;
 
     buf_append_string(&req->out, "{\"slots\":[");
+    continue_walk(req);
+}
+
+/* Runs when the reports of all nodes have been collected. Replies with the cluster and its health, and adds each report
+ * to its node. The reports are in the same order as the nodes. */
+static void reply_with_reports(struct request *req, const struct reports *reports)
+{
+    json_t *root = cluster_json(req, reports->cluster), *nodes = json_object_get(root, "nodes");
+
+    for (uint32_t i = 0; i < reports->count; i++)
+        if (reports->nodes[i].failure == NULL)
+            json_object_set_new(json_array_get(nodes, i), "report", report_json(&reports->nodes[i].report));
+
+    json_object_set_new(root, "unreachable", reports_unreachable_json(reports));
+    json_object_set_new(root, "health", summary_of_cluster(/* slots */ reports->arg, reports));
+    reply_json_take(req, 200, root);
+}
+
+static void count_slot(struct request *req, const struct node_slot *slot, bool is_leader_view)
+{
+    const struct slot_walk *walk = req->state;
+    summary_count_slot(walk->tally, slot, is_leader_view);
+}
+
+static void on_slots_counted(struct request *req)
+{
+    const struct slot_walk *walk = req->state;
+    reports_collect(req, reply_with_reports, walk->tally);
+}
+
+/* GET /v1/cluster. Only if the parameter `reports` is set, it asks the leaders of the slots, and then all nodes. */
+void cluster_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    bool wants_reports = false;
+    if (query_bool(&req->query, "reports", &wants_reports, &why) != OK) {
+        reply_problem(req, why.err, &why);
+        return;
+    }
+    if (!wants_reports) {
+        reply_json_take(req, 200, cluster_json(req, get_cluster(req)));
+        return;
+    }
+
+    struct slot_walk *walk = new_walk(req);
+    walk->tally = arena_zero(&req->arena, sizeof(*walk->tally));
+    walk->on_slot = count_slot;
+    walk->on_end = on_slots_counted;
     continue_walk(req);
 }
 

@@ -166,7 +166,7 @@ static void list_job_if_selected(struct request *req, struct delete_job_listing 
     if (!job_sum_is_visible(reading, job) || job_sum_is_state_unknown(reading, job))
         return;
 
-    /* job_list_add applies the filter. The filter "open" also selects a job that has ended but is not yet purged and
+    /* list->add applies the filter. The filter "open" also selects a job that has ended but is not yet purged and
      * confirmed, unless the job was cancelled. */
     struct job_view view = job_sum_view(reading, job);
     bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job);
@@ -176,12 +176,12 @@ static void list_job_if_selected(struct request *req, struct delete_job_listing 
     json_object_set_new(view.details, "confirmed_everywhere",
                         listing->has_consumers ? json_boolean(is_confirmed(listing, job)) : json_null());
 
-    if (job_list_add(req, listing->list, &view))
+    if (listing->list->add(req, listing->list, &view))
         listing->listed_count++;
 }
 
 /* Ends a round that has examined the first examined_count candidates. Then begins another round, or ends the page by
- * calling job_list_continue, which goes on to the reply.
+ * calling list->next.
  *
  * A round begins only while the page has room. So if it has candidates, examined_count is at least 1. */
 static void end_round(struct request *req, struct delete_job_listing *listing, uint32_t examined_count)
@@ -202,7 +202,7 @@ static void end_round(struct request *req, struct delete_job_listing *listing, u
     bool has_reached_work_limit = listing->rounds_count == ROUNDS_MAX || listing->examined_count >= EXAMINED_MAX;
     bool has_failed = list->incomplete_reason != NULL;
     if (is_page_done || has_reached_work_limit || has_failed)
-        job_list_continue(req, list);
+        list->next(req, list);
     else
         request_yield(req, begin_round);
 }
@@ -297,12 +297,12 @@ static enum msg_jobs_list jobs_index_for(const struct job_list *list)
     return MSG_JOBS_NEWEST;
 }
 
-/* Adds a page of delete jobs to `list`, the reply to GET /v1/jobs. */
+/* Adds a page of delete jobs to `list`. */
 void delete_jobs_list(struct request *req, struct job_list *list)
 {
     /* If the client asks for queued jobs, there is nothing to add: a delete job always begins at once. */
     if (list->filter == JOB_FILTER_STATE && list->state == NODE_JOB_QUEUED) {
-        job_list_continue(req, list);
+        list->next(req, list);
         return;
     }
 

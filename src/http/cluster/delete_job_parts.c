@@ -352,6 +352,7 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
                              .kind = "delete_messages",
                              .state = state,
                              .cancel = job_sum_is_cancellable(reading, job) ? JOB_CANCEL_ALLOWED : JOB_CANCEL_REFUSED,
+                             .is_erasure = job->sample.erases,
                              .slot = JOB_ALL_SLOTS,
                              .done = finished_slots_count - job->unapplied_count,
                              .total = job_all_slots_count(reading),

@@ -20,6 +20,8 @@ request_handler nodes_remove_run, placement_run, placement_plan_run, upgrade_fin
 request_handler check_run, compaction_run, job_run, jobs_run, job_cancel_run;
 /* delete_jobs.c */
 request_handler job_certificate_run;
+/* erasures.c */
+request_handler erasures_run;
 /* alarms.c */
 request_handler alarms_run, alarm_clear_run;
 /* Checks whether this node can be stopped without costing a slot its majority, by asking each slot's leader. Runs

@@ -91,9 +91,9 @@ static json_t *warnings_json(const struct node_cluster *cluster)
         snprintf(texts[1], sizeof(texts[1]),
                  "appends are refused in %u of %u slots because the disk is nearly full: see /v1/alarms",
                  cluster->slots_full, cluster->slots_total);
-    if (cluster->slots_degraded > 0)
+    if (cluster->slots_under_replicated > 0)
         snprintf(texts[2], sizeof(texts[2]), "a replica is missing, down or behind in %u of %u slots",
-                 cluster->slots_degraded, cluster->slots_total);
+                 cluster->slots_under_replicated, cluster->slots_total);
     if (cluster->slots_uncopyable > 0)
         snprintf(texts[3], sizeof(texts[3]),
                  "%u of %u slots cannot be copied to other nodes, because rows of their only copy "

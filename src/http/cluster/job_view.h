@@ -17,7 +17,8 @@ struct job_view {
     enum node_job_state state;
     /* Whether clients may cancel the job. The default is UNTIL_ENDED: while it is queued or running. */
     enum { JOB_CANCEL_UNTIL_ENDED, JOB_CANCEL_ALLOWED, JOB_CANCEL_REFUSED } cancel;
-    bool awaits_purge_or_confirmation;         /* a delete job that counts as open whatever its state */
+    bool awaits_purge_or_confirmation; /* a delete job that counts as open whatever its state */
+    bool is_erasure;
     node_id node;                              /* the node that runs the job; 0: it belongs to the whole cluster */
     int64_t slot;                              /* or JOB_ALL_SLOTS */
     uint64_t done, total;                      /* the progress is done / total; total > 0 */
@@ -32,7 +33,7 @@ struct job_view {
     uint32_t items_len, items_left_out; /* the length of `items`; the number omitted for lack of space */
 };
 
-/* The state of GET /v1/jobs. */
+/* The state of a list of jobs: that of GET /v1/jobs, or the jobs of GET /v1/erasures. */
 struct job_list {
     enum { JOB_FILTER_NONE, JOB_FILTER_STATE, JOB_FILTER_OPEN } filter;
     enum node_job_state state;     /* for JOB_FILTER_STATE */
@@ -47,13 +48,23 @@ struct job_list {
     struct msg_job_sort_key resume_below;
     bool has_more;
     uint64_t scope; /* identifies this list in its cursors, so that a cursor of another list is refused */
+    /* The provider of delete jobs passes each job to `add`, and then calls `next`. For GET /v1/jobs, these are
+     * job_list_add and job_list_continue. */
+    bool (*add)(struct request *req, struct job_list *list, const struct job_view *job);
+    void (*next)(struct request *req, struct job_list *list);
 };
+
+/* Whether the filter "open" selects the job. */
+static inline bool job_is_open(const struct job_view *job)
+{
+    return job->state == NODE_JOB_QUEUED || job->state == NODE_JOB_RUNNING || job->awaits_purge_or_confirmation;
+}
 
 /* Replies with the job and its items. Frees job->details. */
 void job_reply(struct request *req, const struct job_view *job);
 /* Adds a job to the reply if the list's filter selects it. Frees job->details in either case. Returns whether the
  * job was added. */
-bool job_list_add(struct request *req, const struct job_list *list, const struct job_view *job);
+bool job_list_add(struct request *req, struct job_list *list, const struct job_view *job);
 /* Has the next provider add its jobs to the list. After the last provider, completes the JSON and sends the reply. */
 void job_list_continue(struct request *req, struct job_list *list);
 

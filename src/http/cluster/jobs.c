@@ -39,8 +39,7 @@ static struct bytes after_prefix(struct bytes id, const char *prefix)
     return has_prefix ? bytes_of(id.data + len, id.len - len) : BYTES_NONE;
 }
 
-/* Returns whether id is "delete-" followed by DELETE_JOBS_DIGITS hex digits in lower case. */
-static bool is_delete_job_id(struct bytes id)
+bool jobs_is_delete_job_id(struct bytes id)
 {
     static const char digits[] = "0123456789abcdef";
     struct bytes hex = after_prefix(id, DELETE_JOBS_PREFIX);
@@ -61,7 +60,7 @@ static const struct provider *provider_of_id(struct bytes id, uint64_t *ret_numb
     *ret_number = node_job_owner(id); /* 0 unless id has the third form */
     if (number_parse(after_prefix(id, NODE_OPERATION_PREFIX), UINT64_MAX, ret_number))
         return &providers[PROVIDER_OPERATIONS];
-    return &providers[is_delete_job_id(id) ? PROVIDER_DELETES : PROVIDER_NODE];
+    return &providers[jobs_is_delete_job_id(id) ? PROVIDER_DELETES : PROVIDER_NODE];
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
@@ -139,11 +138,11 @@ void job_reply(struct request *req, const struct job_view *job)
 static bool is_selected(const struct job_list *list, const struct job_view *job)
 {
     if (list->filter == JOB_FILTER_OPEN)
-        return job->state == NODE_JOB_QUEUED || job->state == NODE_JOB_RUNNING || job->awaits_purge_or_confirmation;
+        return job_is_open(job);
     return list->filter == JOB_FILTER_NONE || job->state == list->state;
 }
 
-bool job_list_add(struct request *req, const struct job_list *list, const struct job_view *job)
+bool job_list_add(struct request *req, struct job_list *list, const struct job_view *job)
 {
     if (!is_selected(list, job)) {
         json_decref(job->details);
@@ -241,6 +240,8 @@ void jobs_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct job_list *list = arena_zero(&req->arena, sizeof(*list));
+    list->add = job_list_add;
+    list->next = job_list_continue;
     enum err err = parse_list_query(req, list, &why);
     if (err != OK) {
         reply_problem(req, err, &why);

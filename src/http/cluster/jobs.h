@@ -22,4 +22,7 @@ bool jobs_begin_elsewhere(struct request *req, const struct jvalue *body, enum n
 void jobs_prepare_ask(struct request *req, struct node_call *call, node_id node, enum node_question what,
                       struct bytes text);
 
+/* Returns whether id is "delete-" followed by DELETE_JOBS_DIGITS hex digits in lower case. */
+bool jobs_is_delete_job_id(struct bytes id);
+
 #endif

@@ -544,9 +544,13 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
     struct msg_deletes_query *query = &state->query;
 
     /* The records of expiries and edits are hidden by default. But a filter by operator or reason shows them by
-     * default, because a client that asks for operator=retention wants exactly the records of expired messages. */
-    bool includes_automatic = query_has(&req->query, "operator") || query_has(&req->query, "reason");
-    enum err err = slot_scan_parse(req, &state->scan, why); /* `limit` and `consistency` */
+     * default, because a client that asks for operator=retention wants exactly the records of expired messages. So
+     * does `erase`, because an edit can be an erasure. */
+    enum err err = query_bool(&req->query, "erase", &query->only_erasures, why);
+    bool includes_automatic =
+        query_has(&req->query, "operator") || query_has(&req->query, "reason") || query->only_erasures;
+    if (err == OK)
+        err = slot_scan_parse(req, &state->scan, why); /* `limit` and `consistency` */
     if (err == OK)
         err = query_bool(&req->query, "include_automatic", &includes_automatic, why);
     query->only_requested = !includes_automatic;

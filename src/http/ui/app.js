@@ -25,7 +25,8 @@ const state = {
   slots: null, // null: unknown
   alarms: null, // the reply to /v1/alarms, or the Problem of that request
   channelQuery: "", // the filters, as they were submitted
-  auditQuery: "",
+  deletesQuery: "",
+  deletesSince: "",
   knownChannel: null, // the path of the channel that is shown, if it exists
   sampled: null, // the node that the samples are from
   samples: [],
@@ -36,6 +37,7 @@ const state = {
   purged: new Map(), // see oldestUnpurged
   progress: new Map(), // see progressOfAll
   asksConsumers: false,
+  erasuresDue: 0,
 };
 
 // ---- requests -------------------------------------------------------------------------------------------------------
@@ -158,6 +160,8 @@ function table(columns, rows, none) {
   return el("table", {}, el("thead", {}, head), el("tbody", {}, rows.map((row) => el("tr", {}, cellsOf(row)))));
 }
 
+// Goes above a list that lacks items.
+const cutNote = (text) => el("p", { class: "cut" }, text);
 const muted = (tag, ...children) => el(tag, { class: "muted" }, ...children);
 const twoLines = (first, second) => el("div", {}, first, muted("div", second));
 const definitions = (pairs) => el("dl", {}, pairs.flatMap(([term, text]) => [el("dt", {}, term), el("dd", {}, text)]));
@@ -346,37 +350,13 @@ function slotState(slot) {
   if (slot.replicas.some((r) => r.state === "down")) return "warn";
   if (slot.replicas.some((r) => r.state === "delta" || r.state === "full")) return "busy";
   if (slot.replicas.some((r) => r.state === "probe" || r.lag_count > LAG_WORTH_SHOWING)) return "slow";
-  return slot.degraded ? "warn" : "ok";
-}
-
-// Returns the text and the class for the overall health, by the same rule as `lethectl status`. The cluster is healthy
-// only if nothing is unknown.
-function health() {
-  const { cluster } = state, { nodes } = cluster, { alarms = [], unreachable = [] } = state.alarms;
-  const nodesIn = (name) => nodes.filter((node) => node.state === name).length;
-  const slotsThat = (test) => (state.slots ?? []).filter(test).length;
-  const leaderless = cluster.slot_count - cluster.led_slot_count;
-  const odd = slotsThat((slot) => slotState(slot) === "odd"), unseen = slotsThat((slot) => slotState(slot) === "none");
-  const degraded = Math.max(cluster.degraded_slot_count, slotsThat((slot) => slot.degraded));
-  const active = alarms.filter((alarm) => alarm.active).length;
-
-  if (leaderless) return [plural(leaderless, "slot") + " without a leader", "bad"];
-  if (odd) return [plural(odd, "slot") + " with different replicas", "bad"];
-  if (active) return [plural(active, "alarm"), "bad"];
-  if (nodesIn("down")) return [plural(nodesIn("down"), "node") + " down", "warn"];
-  if (unreachable.length) return [plural(unreachable.length, "node") + " not answering", "warn"];
-  if (degraded) return [plural(degraded, "slot") + " degraded", "warn"];
-  if (nodesIn("draining")) return [plural(nodesIn("draining"), "node") + " draining", "warn"];
-  if (state.slots === null) return ["slots unknown", "warn"];
-  if (unseen) return [plural(unseen, "slot") + " unknown", "warn"];
-  if (state.alarms instanceof Error) return ["alarms unknown", "warn"];
-  return ["healthy", "ok"];
+  return slot.under_replicated ? "warn" : "ok";
 }
 
 function drawHealth() {
-  const [text, level] = health();
-  $("health").textContent = text;
-  $("health").className = "pill " + level;
+  const { summary, healthy, serving } = state.cluster.health;
+  if ($("health").textContent !== summary) $("health").textContent = summary; // a screen reader announces each change
+  $("health").className = healthy ? "ok" : serving ? "warn" : "bad";
   // hide the default id
   $("cluster-name").textContent = state.cluster.cluster_name === "lethe" ? "" : state.cluster.cluster_name;
   $("served").textContent = "Lethe " + state.cluster.version + ", served by node " + state.cluster.served_by + ".";
@@ -392,14 +372,14 @@ function lastContact(node) {
 
 function nodeCard(node) {
   const degraded = state.alarms.alarms?.find((alarm) => alarm.kind === "degraded" && alarm.node === node.id);
-  const level = degraded ? "warn" : { up: "ok", down: "bad" }[node.state] ?? "warn";
+  const level = degraded || node.report?.ready === false ? "warn" : { up: "ok", down: "bad" }[node.state] ?? "warn";
   const link = el("a", { href: "#nodes/" + node.id, "data-key": "node-" + node.id }, "Node " + node.id);
   return el("div", { class: "card " + level },
     el("h4", {}, link, muted("span", node.state + (node.self ? ", this page" : ""))),
     definitions([
       ["name", node.name || "none"],
       ...(node.refused ? [["refused", node.refused]] : []),
-      ...(degraded ? [["degraded", degraded.detail]] : []),
+      ...(node.report?.ready === false && !degraded ? [["not ready", node.report.detail]] : []),
       ["leads", count(node.leader_count) + " of " + plural(node.slot_count, "slot")],
       ["HTTP", node.http_address || "unknown"],
       ["peer address", node.address],
@@ -408,27 +388,13 @@ function nodeCard(node) {
     ]));
 }
 
-// Sorts all slots and replicas by their state. Only the leader of a slot knows how far the others are.
-function judge() {
-  const found = { total: 0, current: 0, leaderless: [], unseen: [], missing: [], behind: [], down: new Map() };
-  for (const node of state.cluster.nodes) found.total += node.slot_count;
-  for (const slot of state.slots ?? []) {
-    if (slot.leader === 0) found.leaderless.push(slot.slot);
-    else if (slot.view !== "leader") found.unseen.push(slot.slot);
-    else judgeReplicas(slot, found);
-  }
-  return found;
-}
-
-function judgeReplicas(slot, found) {
-  const noneIsDown = slot.replicas.every((replica) => replica.state !== "down");
-  if (slotState(slot) === "warn" && noneIsDown) found.missing.push(slot.slot);
-  for (const replica of slot.replicas) {
-    found.total += replica.role === "learner"; // the slot_count of a node has only its voters
-    if (replica.state === "replicate" && replica.lag_count <= LAG_WORTH_SHOWING) found.current++;
-    else if (replica.state === "down") found.down.set(replica.node, 1 + (found.down.get(replica.node) || 0));
-    else found.behind.push({ slot, replica });
-  }
+// Returns the replicas that are catching up, as { slot, replica }. Only the leader of a slot knows how far they are.
+function replicasBehind() {
+  const isUp = (replica) => replica.state !== "down" && state.cluster.nodes.some(
+    (node) => node.id === replica.node && node.state !== "down");
+  const isBehind = (replica) => replica.state !== "replicate" || replica.lag_count > LAG_WORTH_SHOWING;
+  return (state.slots ?? []).filter((slot) => slot.view === "leader").flatMap((slot) =>
+    slot.replicas.filter((replica) => isUp(replica) && isBehind(replica)).map((replica) => ({ slot, replica })));
 }
 
 // Updates the totals of the overview. Counting reads every channel, so it is repeated only after 30 s, or after 100
@@ -461,26 +427,17 @@ function backupFact(backup, full) {
 }
 
 function drawOverview() {
-  const { nodes, copies, last_backup: backup } = state.cluster, found = judge();
-  const share = (part, whole, name) => [count(part) + " of " + count(whole), name, part < whole];
-  const knowsAll = state.slots !== null && found.leaderless.length + found.unseen.length === 0;
-  fill("facts", facts([
-    share(nodes.filter((node) => node.state === "up").length, nodes.length, "nodes up"),
-    share(state.cluster.led_slot_count, state.cluster.slot_count, "slots with a leader"),
-    share(found.current, found.total, knowsAll ? "replicas up to date" : "replicas known to be up to date"),
-    share(copies.up_count, copies.wanted_count,
-      "copies up in " + (copies.up_count < copies.wanted_count ? "the weakest slot" : "every slot")),
-    backupFact(backup, state.cluster.last_full_backup),
-  ]));
+  const { nodes, last_backup: backup, last_full_backup: fullBackup } = state.cluster;
   fill("totals", facts([
     ...(state.totals || [["–", "messages"]]),
     counted(sumOfSlots("channel_count"), "channel"),
     counted(sumOfSlots("delete_log_count"), "delete record"),
+    backupFact(backup, fullBackup),
   ]));
   fill("service", facts(service()));
   fill("nodes", nodes.map(nodeCard));
   drawCharts();
-  drawReplicas(found);
+  drawReplicas(replicasBehind());
 }
 
 // Returns the rate at which a replica has received its copy since the last update, as text.
@@ -502,39 +459,13 @@ function transferBar({ slot, replica }) {
   return el("progress", { max: 1, value, "aria-label": `slot ${slot.slot} to node ${replica.node}` });
 }
 
-function slotLinks(slots) {
-  const links = slots.slice(0, 8).flatMap((slot, i) => [i ? ", " : "", slotLink(slot)]);
-  return slots.length > 8 ? [...links, ` and ${slots.length - 8} more`] : links;
-}
-
-// Returns a list item for each kind of slot, and each node, whose replicas are not known to be up to date.
-function replicaProblems(found) {
-  const items = [];
-  const addSlots = (slots, describe) => {
-    if (slots.length) items.push(el("li", {}, describe(plural(slots.length, "slot")) + ": ", slotLinks(slots)));
-  };
-  if (state.slots === null) items.push(el("li", {}, "The replicas are unknown, because the slots could not be read."));
-  addSlots(found.leaderless, (slots) => `${slots} without a leader cannot be written`);
-  addSlots(found.unseen, (slots) => `The replicas of ${slots} are unknown, because the leader did not answer`);
-  addSlots(found.missing, (slots) => `${slots} with a missing replica`);
-  for (const node of state.cluster.nodes) {
-    const link = el("a", { href: "#nodes/" + node.id }, "Node " + node.id);
-    const addNode = (text) => items.push(el("li", {}, link, ` ${text} may lack messages and deletes.`));
-    const unreached = found.down.get(node.id);
-    if (node.state === "down" && node.slot_count) addNode(`is down: its ${plural(node.slot_count, "replica")}`);
-    else if (unreached) addNode(`does not answer the leaders of ${plural(unreached, "slot")}: its replicas there`);
-  }
-  return items;
-}
-
-function drawReplicas(found) {
-  const problems = replicaProblems(found);
-  if (problems.length + found.behind.length === 0) {
-    fill("replicas", empty("All replicas are up to date."));
+function drawReplicas(behind) {
+  if (behind.length === 0) {
+    fill("replicas");
     return;
   }
-  const behind = table([
-    { name: "Slot", class: "num", of: (r) => r.slot.slot },
+  const list = table([
+    { name: "Slot", class: "num", of: (r) => slotLink(r.slot.slot) },
     { name: "Node", class: "num", of: (r) => r.replica.node },
     { name: "Mode", of: (r) => r.replica.state },
     {
@@ -546,8 +477,8 @@ function drawReplicas(found) {
     { name: "Sent", class: "num", of: (r) => r.replica.transfer ? bytes(r.replica.transfer.bytes) : "" },
     { name: "Rate", class: "num", of: rateOf },
     { name: "Time left", class: "num", of: (r) => r.replica.transfer?.eta_ms ? ago(r.replica.transfer.eta_ms) : "" },
-  ], found.behind, "");
-  fill("replicas", el("ul", {}, problems), found.behind.length ? el("div", { class: "scroll" }, behind) : null);
+  ], behind, "");
+  fill("replicas", el("h3", {}, "Replicas that catch up"), el("div", { class: "scroll" }, list));
 }
 
 // A node with its replicas, as the leaders of the slots know them.
@@ -573,17 +504,17 @@ function drawNode() {
 }
 
 // Names the nodes whose items a list lacks.
-const leftOut = (unreachable) => unreachable.map((one) => empty(`Node ${one.node} is left out: ${one.detail}.`));
+const leftOut = (unreachable) => unreachable.map((one) => cutNote(`Node ${one.node} is left out: ${one.detail}.`));
 
 function alarmsPart() {
   if (state.alarms instanceof Error) throw state.alarms;
   const { alarms, unreachable } = state.alarms;
-  return [table([
+  return [alarms.length ? leftOut(unreachable) : null, table([
     { name: "Alarm", of: (a) => a.id },
-    { name: "Slots", of: (a) => a.slots.join(", ") },
-    { name: "Since (UTC)", of: (a) => a.raised_at || a.since ? time(a.raised_at || a.since) : "" },
-    { name: "Detail", class: "wrap", of: (a) => a.detail || a.text || "" },
-  ], alarms, unreachable.length ? "The nodes that answered have no alarms." : "No alarms."), leftOut(unreachable)];
+    { name: "Slots", of: (a) => a.diverged_slots.join(", ") },
+    { name: "Since (UTC)", of: (a) => time(a.since) },
+    { name: "Detail", class: "wrap", of: (a) => a.detail },
+  ], alarms, unreachable.length ? "The nodes that answered have no alarms." : "No alarms.")];
 }
 
 // ---- slots ----------------------------------------------------------------------------------------------------------
@@ -653,28 +584,24 @@ function moveInGrid(event) {
 }
 
 // ---- deletes --------------------------------------------------------------------------------------------------------
-const DELETES_SHOWN = 25;
+const DELETES_SHOWN = 50;
 // Values of the parameter `since`, and their names.
 const PERIODS = [
   ["-168h", "7 days"], ["-24h", "24 h"], ["-1h", "hour"], ["-5m", "5 min"], ["-30s", "30 s"], ["-5s", "5 s"],
 ];
 
-// Returns the records of the delete logs of all slots, newest first. If they do not fit into one reply, it returns
-// those of the longest period that does, and its name.
-async function newestDeletes(filter = "limit=1000") {
-  let reply = await ask("/v1/deletes?" + filter), period = null;
-  for (const [since, name] of PERIODS) {
+// Returns the records of the delete logs of all slots, newest first. `from` is "" or a value of PERIODS. If they do not
+// fit into one reply, it returns those of the longest period that does, and its name.
+async function newestDeletes(filter = "", from = "") {
+  const read = (since) => ask(`/v1/deletes?limit=1000${filter}${since && "&since=" + since}`);
+  let reply = await read(from), period = null;
+  for (const [since, name] of PERIODS.slice(PERIODS.findIndex(([one]) => one === from) + 1)) {
     if (!reply.more) break;
-    reply = await ask(`/v1/deletes?${filter}&since=${since}`);
+    reply = await read(since);
     period = name;
   }
   reply.deletes.sort((a, b) => b.deleted_at - a.deleted_at || b.log_index - a.log_index);
   return { period, more: reply.more, deletes: reply.deletes };
-}
-
-function messagesText(records) {
-  if (records.length === 1 && records[0].replaced_version) return "edit of version " + records[0].replaced_version;
-  return count(records.reduce((sum, record) => sum + record.deleted_count, 0));
 }
 
 function rangesText(record) {
@@ -755,9 +682,8 @@ async function progressOfDelete(id) {
   };
 }
 
-async function progressOfJob(job) {
-  const applied = job.state === "done";
-  const status = await ask("/v1/jobs/" + job.id + (applied ? "?wait_for=purged&wait=1ms" : ""));
+async function progressOfJob(id) {
+  const status = await ask(`/v1/jobs/${id}?wait_for=purged&wait=1ms`);
   const late = status.items.flatMap((item) => item.nodes).filter((node) => node.result === "pending" && node.reason);
   const waits = [
     ...nodesByReason(late.map((node) => [node.node, node.reason])),
@@ -766,8 +692,8 @@ async function progressOfJob(job) {
   ];
   return {
     messages: status.message_count,
-    applied,
-    applying: job.state === "running" && "being applied",
+    applied: status.state === "done",
+    applying: status.state === "running" && "being applied",
     purged: status.purged_everywhere,
     confirmed: status.confirmed_everywhere,
     hasNoConsumer: hasNoConsumer(status),
@@ -826,7 +752,7 @@ function filesText() {
   if (messages === 0) return "";
   let what = messages === undefined ? "an unknown number of deleted messages" : plural(messages, "deleted message");
   if (size !== undefined) what += ` (${bytes(size)})`;
-  return ` The files of node ${state.sampled} still have ${what}, which it removes by erasure.deadline.`;
+  return `The files of node ${state.sampled} still have ${what}, which it removes by erasure.deadline.`;
 }
 
 // Draws the consumers. The request needs a leader in every slot and can be slow, so the caller does not await it.
@@ -842,39 +768,108 @@ async function drawConsumers() {
   state.asksConsumers = false;
 }
 
-function deletesNote(found, shown) {
-  if (shown.length === 0) return "";
-  const total = (found.more ? "more than " : "") + plural(found.deletes.length, "delete");
-  const scope = found.period ? "in the last " + found.period : "in the delete log";
-  return `The newest ${count(shown.length)} of ${total} ${scope}.` + filesText();
+// Groups delete records into rows of { id, isJob, records }. A job that deletes by a selector makes at least one delete
+// per channel, with the job id as the request id; these become one row.
+function rowsOf(deletes) {
+  const rows = new Map();
+  for (const record of deletes) {
+    const isJob = /^delete-[0-9a-f]{16}$/.test(record.request_id), id = isJob ? record.request_id : record.delete_id;
+    if (!rows.has(id)) rows.set(id, { id, isJob, records: [] });
+    rows.get(id).records.push(record);
+  }
+  return [...rows.values()];
 }
 
-function deletedText(record) {
-  const what = record.replaced_version ? messagesText([record]) : plural(record.deleted_count, "message");
-  return what + ", seq " + rangesText(record);
+function deletedCell({ id, records }) {
+  const [first] = records, messages = plural(records.reduce((sum, one) => sum + one.deleted_count, 0), "message");
+  if (records.length === 1) {
+    const what = first.replaced_version ? "edit of version " + first.replaced_version : messages;
+    return twoLines(channelLink(first), what + ", seq " + rangesText(first));
+  }
+  const channels = el("details", { "data-key": id },
+    el("summary", {}, plural(new Set(records.map(hashOf)).size, "channel")),
+    records.map((record) => el("div", {}, channelLink(record), " " + rangesText(record))));
+  return twoLines(channels, messages);
 }
+
+// Returns a note that says which deletes the table lacks, or null if it has all.
+function deletesNote(found, rowsCount) {
+  const advice = "Use the filter, or 'lethectl delete-log list'.";
+  const some = rowsCount > DELETES_SHOWN ? `the newest ${DELETES_SHOWN} of ${count(rowsCount)}` : "the";
+  if (found.more) return cutNote(`Only some of the deletes of the last ${found.period} are shown. ${advice}`);
+  if (found.period) return cutNote(`Only ${some} deletes of the last ${found.period} are shown. ${advice}`);
+  return rowsCount > DELETES_SHOWN ? cutNote(`Only ${some} deletes are shown. ${advice}`) : null;
+}
+
+const waitsCell = (progress) => progress.waits.map((text) => el("div", {}, text));
 
 async function deletesPart() {
-  const found = await newestDeletes(), shown = found.deletes.slice(0, DELETES_SHOWN);
-  const progressById = await progressOfAll(shown, (d) => d.delete_id, (d) => progressOfDelete(d.delete_id));
-  const progressOf = (d) => progressById.get(d.delete_id);
-  fill("deletes-note", deletesNote(found, shown));
-  return table([
-    { name: "Delete", of: (d) => twoLines(d.delete_id, time(d.deleted_at) + " UTC") },
-    { name: "Messages", class: "wrap", of: (d) => twoLines(channelLink(d), deletedText(d)) },
-    { name: "Reason", class: "wrap", of: (d) => twoLines(d.reason || "–", d.operator) },
-    { name: "State", of: (d) => stepsOf(progressOf(d)) },
-    { name: "Waits for", class: "wrap", of: (d) => progressOf(d).waits.map((text) => el("div", {}, text)) },
-    { name: "Certificate", of: (d) => certificateButton("/v1/deletes/", d.delete_id, progressOf(d)) },
-  ], shown, found.period ? `No deletes in the last ${found.period}, and too many before.` : "The delete log is empty.");
+  const found = await newestDeletes(state.deletesQuery, state.deletesSince);
+  const rows = rowsOf(found.deletes), shown = rows.slice(0, DELETES_SHOWN);
+  const progressById = await progressOfAll(shown, (row) => row.id,
+    (row) => (row.isJob ? progressOfJob : progressOfDelete)(row.id));
+  const progressOf = (row) => progressById.get(row.id);
+  const timeOf = ({ records: [first] }) => time(first.deleted_at) + " UTC" + (first.erase ? ", erasure" : "");
+  const listOf = (row) => row.isJob ? "/v1/jobs/" : "/v1/deletes/";
+  return [deletesNote(found, rows.length), table([
+    { name: "Delete", of: (row) => twoLines(row.id, timeOf(row)) },
+    { name: "Messages", class: "wrap", of: deletedCell },
+    { name: "Reason", class: "wrap", of: ({ records: [first] }) => twoLines(first.reason || "–", first.operator) },
+    { name: "State", of: (row) => stepsOf(progressOf(row)) },
+    { name: "Waits for", class: "wrap", of: (row) => waitsCell(progressOf(row)) },
+    { name: "Certificate", of: (row) => certificateButton(listOf(row), row.id, progressOf(row)) },
+  ], shown, found.period ? "There are none." : "No matching deletes."), muted("p", filesText())];
 }
 
 function drawDeletes() {
   drawConsumers();
-  return drawPart("deletes", () => deletesPart().catch((problem) => {
-    fill("deletes-note");
-    throw problem;
-  }));
+  return drawPart("deletes", deletesPart);
+}
+
+// ---- erasures -------------------------------------------------------------------------------------------------------
+const ERASURES_SHOWN = 10;
+
+function progressOfErasure(erasure) {
+  const nodes = erasure.waits_for.filter((one) => one.node), consumers = erasure.waits_for.filter((one) => one.consumer);
+  return {
+    applied: erasure.applied_everywhere,
+    purged: erasure.purged_everywhere,
+    confirmed: erasure.confirmed_everywhere,
+    hasNoConsumer: consumers.length === 0 && !erasure.purged_everywhere,
+    waits: [
+      ...nodesByReason(nodes.map((one) => [one.node, one.blocked_by.join(", ") || "purging"])),
+      ...consumers.map((one) => "consumer " + one.consumer),
+      ...(erasure.detail ? [erasure.detail] : []),
+    ],
+  };
+}
+
+async function erasuresPart() {
+  const { erasures, more, unknown } = await ask("/v1/erasures");
+  const shown = erasures.sort((a, b) => a.started_at - b.started_at).slice(0, ERASURES_SHOWN);
+  const share = more ? "some of the" : `the oldest ${shown.length} of ${erasures.length}`;
+  const isCut = more || shown.length < erasures.length;
+  return [
+    isCut ? cutNote(`Only ${share} open erasures are shown. 'lethectl erasure list' shows all.`) : null,
+    unknown ? cutNote(`The list may be incomplete: ${unknown}.`) : null,
+    table([
+      { name: "Erasure", of: (e) => twoLines(e.id, time(e.started_at) + " UTC") },
+      { name: "Messages", of: (e) => plural(e.message_count, "message") },
+      { name: "Reason", class: "wrap", of: (e) => twoLines(e.reason || "–", e.operator) },
+      { name: "State", of: (e) => stepsOf(progressOfErasure(e)) },
+      { name: "Waits for", class: "wrap", of: (e) => waitsCell(progressOfErasure(e)) },
+    ], shown, more || unknown ? "" : "None: every erasure is purged and confirmed."),
+  ];
+}
+
+// The request needs a leader in every slot and can be slow, so the caller does not await it. It is repeated only after
+// five times its duration, but within 30 s.
+async function updateErasures() {
+  const began = performance.now();
+  if (began < state.erasuresDue) return;
+  state.erasuresDue = Infinity;
+  await drawPart("erasures", erasuresPart);
+  state.erasuresDue = performance.now() + Math.min(30000, 5 * (performance.now() - began));
 }
 
 // ---- channels -------------------------------------------------------------------------------------------------------
@@ -924,8 +919,8 @@ async function channelListPart() {
   const found = await ask("/v1/channels?limit=100" + state.channelQuery);
   const none = state.channelQuery ? "No matching channels." : "There are no channels yet.";
   return [
+    found.more ? cutNote("Only the first 100 are shown. Enter more of the name.") : null,
     found.channels.length ? el("ul", { class: "list" }, found.channels.map(channelItem)) : empty(none),
-    found.more ? muted("p", "Only the first 100 are shown. Enter more of the name.") : null,
   ];
 }
 
@@ -1107,44 +1102,7 @@ function drawChannels() {
   return Promise.all(Object.entries(parts).map(([id, draw]) => drawPart(id, draw)));
 }
 
-// ---- audit, jobs ----------------------------------------------------------------------------------------------------
-// Groups delete records into rows. A job that deletes by a selector makes at least one delete per channel, with
-// the job id as the request id; these become one row.
-function rowsOf(deletes) {
-  const rows = new Map();
-  for (const record of deletes) {
-    const key = /^delete-[0-9a-f]{16}$/.test(record.request_id) ? record.request_id : record.delete_id;
-    rows.set(key, [...(rows.get(key) || []), record]);
-  }
-  return [...rows.values()];
-}
-
-function channelsOf(row) {
-  if (row.length === 1) return channelLink(row[0]);
-  const count = new Set(row.map(hashOf)).size;
-  return el("details", { "data-key": row[0].request_id }, el("summary", {}, plural(count, "channel")),
-    row.map((record) => el("div", {}, channelLink(record), " " + rangesText(record))));
-}
-
-async function auditPart() {
-  const query = "limit=500" + state.auditQuery;
-  const hasPeriod = new URLSearchParams(query).has("since");
-  const found = hasPeriod ? await ask("/v1/deletes?" + query) : await newestDeletes(query);
-  found.deletes.sort((a, b) => b.deleted_at - a.deleted_at);
-  const scope = found.period ? " of the last " + found.period : "";
-  const note = `Only ${found.more ? "500" : "the"} deletes${scope} are shown. Narrow the filter.`;
-  return [table([
-    { name: "Time (UTC)", of: ([d]) => time(d.deleted_at) },
-    { name: "Operator", of: ([d]) => d.operator || "–" },
-    { name: "Reason", class: "wrap", of: ([d]) => d.reason || "–" },
-    { name: "Channel", class: "wrap", of: channelsOf },
-    { name: "Seqs", class: "wrap", of: (row) => row.length === 1 ? rangesText(row[0]) : "" },
-    { name: "Messages", class: "num", of: messagesText },
-    { name: "Delete", of: (row) => row.length === 1 ? row[0].delete_id : plural(row.length, "delete") },
-    { name: "Request", of: ([d]) => d.request_id },
-  ], rowsOf(found.deletes), `No matching deletes${scope}.`), found.more || found.period ? muted("p", note) : null];
-}
-
+// ---- jobs -----------------------------------------------------------------------------------------------------------
 const hasSteps = (job) => job.kind === "delete_messages" && ["queued", "running", "done"].includes(job.state);
 
 // progress: that of progressOfJob, if the job has steps.
@@ -1164,8 +1122,11 @@ function jobDetail(job, progress) {
 
 async function jobsPart() {
   const { jobs, more, unknown, unreachable } = await ask("/v1/jobs");
-  const progressById = await progressOfAll(jobs.filter(hasSteps), (job) => job.id, progressOfJob);
+  const progressById = await progressOfAll(jobs.filter(hasSteps), (job) => job.id, (job) => progressOfJob(job.id));
   return [
+    more ? cutNote(`Only the newest ${plural(jobs.length, "job")} are shown.`) : null,
+    unknown ? cutNote(`Jobs of the cluster are missing or not up to date: ${unknown}.`) : null,
+    leftOut(unreachable),
     table([
       { name: "Job", of: (j) => twoLines(j.id, j.kind) },
       { name: "State", of: (j) => j.state + (j.eta_ms ? ", " + ago(j.eta_ms) + " left" : "") },
@@ -1174,9 +1135,6 @@ async function jobsPart() {
       { name: "Detail", class: "wrap", of: (j) => jobDetail(j, progressById.get(j.id)) },
       { name: "Certificate", of: (j) => certificateButton("/v1/jobs/", j.id, progressById.get(j.id)) },
     ], jobs, unknown || unreachable.length ? "No jobs are known." : "No jobs."),
-    more ? muted("p", `Only ${plural(jobs.length, "job")} are shown.`) : null,
-    unknown ? empty(`Jobs of the cluster are missing or not up to date: ${unknown}.`) : null,
-    leftOut(unreachable),
   ];
 }
 
@@ -1184,17 +1142,17 @@ async function jobsPart() {
 function updateOverview() {
   drawOverview();
   updateTotals();
+  updateErasures();
 }
 
 // figures: draws the view from the state of the cluster. draw: draws it with requests of its own. parts: the elements
 // that can have messages or names. of: the view whose link is marked.
 const VIEWS = {
-  overview: { figures: updateOverview, parts: ["alarms"] },
+  overview: { figures: updateOverview, parts: ["erasures", "alarms"] },
   nodes: { figures: drawNode, parts: [], of: "overview" },
   slots: { figures: drawSlots, parts: [] },
-  deletes: { draw: drawDeletes, parts: ["deletes", "deletes-note", "consumers"] },
+  deletes: { draw: drawDeletes, parts: ["deletes", "consumers"] },
   channels: { draw: drawChannels, parts: ["channel-list", "channel", "rules", "holds"] },
-  audit: { draw: () => drawPart("audit", auditPart), parts: ["audit"] },
   jobs: { draw: () => drawPart("jobs", jobsPart), parts: ["jobs"] },
 };
 
@@ -1212,17 +1170,18 @@ function loseContact(problem) {
     $("banner").textContent = node + " does not respond (" + problem.message + "). Retrying.";
   if (state.updated)
     $("banner").textContent += " The figures below are from " + time(state.updated) + " UTC.";
-  $("health").textContent = problem.status ? "refused" : "unreachable";
-  $("health").className = "pill bad";
+  $("health").textContent = "The state of the cluster is unknown.";
+  $("health").className = "";
   document.body.classList.add("old");
 
+  fill("erasures", empty("The erasures are unknown."));
   fill("alarms", empty("The alarms are unknown."));
 }
 
 // Only the first request must succeed. Not every token may read the alarms and the metrics.
 async function getState() {
   const [cluster, slots, alarms, metrics] = await Promise.all([
-    ask("/v1/cluster"),
+    ask("/v1/cluster?reports=true"),
     ask("/v1/slots").then((reply) => reply.slots, () => null),
     ask("/v1/alarms").catch((problem) => problem),
     ask("/metrics", { accept: "text/plain", withNode: true }).catch(() => ({ body: "", node: null })),
@@ -1266,9 +1225,11 @@ function refresh() {
   state.visit++;
   clearTimeout(state.timer);
   state.asksConsumers = false;
+  state.erasuresDue = 0;
   if (state.totalsDue === Infinity) state.totalsDue = 0;
   state.channelQuery = queryOf({ channel_prefix: "prefix", channel_type: "type" });
-  state.auditQuery = queryOf({ operator: "audit-operator", reason: "audit-reason", since: "audit-since" });
+  state.deletesQuery = queryOf({ operator: "deletes-operator", reason: "deletes-reason", erase: "deletes-erase" });
+  state.deletesSince = $("deletes-since").value;
 
   // A browser slows down or stops the timers of a hidden tab, so that cannot be kept up to date.
   for (const [name, view] of Object.entries(VIEWS)) {
@@ -1340,7 +1301,7 @@ function start() {
     refresh();
   });
   $("slot-grid").addEventListener("keydown", moveInGrid);
-  for (const id of ["channel-find", "audit-find"])
+  for (const id of ["channel-find", "deletes-find"])
     $(id).addEventListener("submit", (event) => { event.preventDefault(); refresh(); });
   window.addEventListener("hashchange", show);
   document.addEventListener("visibilitychange", refresh);

@@ -35,6 +35,8 @@ static bool matches_query(const struct msg_deletes_query *query, const struct ro
         return false;
     if (query->only_requested && !delete_is_requested(&row->origin))
         return false;
+    if (query->only_erasures && !row->origin.erases)
+        return false;
     if (query->since_ms != 0 && row->deleted_at_ms < query->since_ms)
         return false;
     if (query->until_ms != 0 && row->deleted_at_ms > query->until_ms)
@@ -47,7 +49,7 @@ static bool matches_query(const struct msg_deletes_query *query, const struct ro
 /* Fills *ret with one page of the records after query->since_index that match the query. If it stops before the end of
  * the log, it sets ret->more, and ret->next_index is the since_index for the next page. The caller sets ret->floor and
  * ret->applied_index. */
-static enum err collect_records(struct msg *msg, const struct store_snapshot *snapshot, struct floor floor,
+static enum err collect_records(struct msg *msg, const struct store_snapshot *snapshot, const struct slot_state *state,
                                 const struct msg_deletes_query *query, struct arena *arena, struct msg_deletes *ret,
                                 struct why *why)
 {
@@ -59,10 +61,16 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
 
     uint64_t last_seen_index = 0;
 
-    uint64_t after_index = floor_skip_removed(floor, query->since_index);
+    /* A search for open erasures reads only from the first that can be open to the last, and so usually nothing. */
+    uint64_t after_index = floor_skip_removed(state->floor, query->since_index), through_index = UINT64_MAX;
+    if (query->only_open) {
+        after_index = MAX(after_index, MIN(query->confirmed_index, state->proven.erased));
+        through_index = state->erase_index;
+    }
+
     struct store_iter *iter = NULL;
-    if (after_index != UINT64_MAX) /* or after_index + 1 would wrap around */
-        iter = store_iter_delete_log(msg->store, snapshot, query->slot, query->channel, after_index + 1, UINT64_MAX);
+    if (after_index < through_index)
+        iter = store_iter_delete_log(msg->store, snapshot, query->slot, query->channel, after_index + 1, through_index);
     while (iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
         bool is_match = matches_query(query, row);
@@ -109,12 +117,14 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
     else
         err = slot_read_state(msg->store, snapshot, query->slot, &state, why);
     if (err == OK)
-        err = collect_records(msg, snapshot, state.floor, query, arena, &found, why);
+        err = collect_records(msg, snapshot, &state, query, arena, &found, why);
     store_snapshot_free(msg->store, snapshot);
 
     if (err == OK) {
         found.floor = query->only_requested ? state.floor.requested : state.floor.index;
         found.applied_index = applied.index;
+        found.applied_everywhere = state.proven.applied;
+        found.erased_everywhere = state.proven.erased;
         *ret = found;
     }
     return err;

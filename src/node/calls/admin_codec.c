@@ -100,7 +100,7 @@ static void replica_fields(struct codec *codec, struct node_replica *replica)
                   &replica->transfer_eta_ms);
 }
 
-/* Only the fields that /v1/slots shows are sent. The others arrive as zero. */
+/* Only the fields that /v1/slots and /v1/cluster need are sent. The others arrive as zero. */
 static void slot_fields(struct codec *codec, struct node_slot *slot)
 {
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
@@ -114,7 +114,8 @@ static void slot_fields(struct codec *codec, struct node_slot *slot)
     codec_bool(codec, &slot->quarantined);
     codec_bool(codec, &slot->diverged);
     codec_bool(codec, &slot->undecided);
-    codec_bool(codec, &slot->degraded);
+    codec_bool(codec, &slot->refuses_appends);
+    codec_bool(codec, &slot->under_replicated);
 
     CODEC_NUMBERS(codec, &slot->leader, &slot->term, &slot->commit_index, &slot->applied_index, &slot->first_index,
                   &slot->last_index, &slot->log_count, &slot->log_bytes, &slot->delete_log_floor,

@@ -21,10 +21,10 @@ def fault(node):
     if status != 200:
         return f"/readyz: {body}"
     view = json.loads(node.get("/v1/cluster")[2])
-    if (view["slot_count"], view["led_slot_count"], view["degraded_slot_count"]) != (SLOTS, SLOTS, 0):
+    if (view["slot_count"], view["led_slot_count"], view["under_replicated_slot_count"]) != (SLOTS, SLOTS, 0):
         return f"/v1/cluster: {view}"
     for slot in json.loads(node.get("/v1/slots")[2])["slots"]:
-        if slot["degraded"]:
+        if slot["under_replicated"]:
             return f"/v1/slots: {slot}"
     if b"\nlethe_slots_without_leader 0\n" not in node.get("/metrics")[2]:
         return "/metrics: slots without a leader"

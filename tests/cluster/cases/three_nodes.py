@@ -20,7 +20,8 @@ def check_views(cluster):
     for node in cluster.nodes:
         view = json.loads(node.get("/v1/cluster")[2])
         expect(
-            view["slot_count"] == view["led_slot_count"] == cluster.slot_count and view["degraded_slot_count"] == 0,
+            view["slot_count"] == view["led_slot_count"] == cluster.slot_count
+            and view["under_replicated_slot_count"] == 0,
             f"node {node.id} sees {view}",
         )
         states = {n["id"]: n["state"] for n in view["nodes"]}

@@ -254,10 +254,12 @@ def test_a_job_waits_only_for_consumers_that_can_have_its_messages(_daemon):
         it.ask("app", "POST", "/v1/channels/2/room-7/messages", {"payload": "hi", "from_uid": "ann"}, expect=201)
 
     def expect_pending(path, names):
-        """The status, the certificate and the list of open jobs must agree."""
+        """The status, the certificate and the lists of open jobs and erasures must agree."""
         found, is_confirmed = states(it.ask("all", "GET", path, expect=200).json)
         equal(({name for name in found if found[name] == "pending"}, is_confirmed), (names, not names), path)
         equal(certificate_of(path).get("consumers", {}).get("pending_count", 0), len(names), path)
+        waits = {one["id"]: one["waits_for"] for one in it.ask("all", "GET", "/v1/erasures").json["erasures"]}
+        equal(waits.get(path.split("/")[-1], []), [{"consumer": name} for name in sorted(names)], path)
         if path.startswith("/v1/jobs/"):
             listed = it.ask("all", "GET", "/v1/jobs?state=open", expect=200).json["jobs"]
             equal(path in [f"/v1/jobs/{job['id']}" for job in listed], bool(names), path)

@@ -217,6 +217,8 @@ def test_active_alarm(_daemon):
         client = Client(daemon)
         alarms = wait_until(lambda: alarms_of(client), 60, "an alarm")
         equal([(a["id"], a["kind"], a["node"], a["active"]) for a in alarms], [("1-nospace", "nospace", 1, True)])
+        health = client.get("/v1/cluster?reports=true", expect=200).json["health"]
+        check(not health["serving"] and not health["healthy"] and "sends are refused" in health["summary"], health)
         check("storage.soft_free_bytes" in alarms[0]["detail"], alarms)
         equal(client.ask("POST", "/v1/alarms/1-nospace:clear", expect=409).json["code"], "conflict")
         equal(client.post("/v1/channels/1/full/messages", {"payload": "hi"}, expect=507).json["code"], "disk_full")

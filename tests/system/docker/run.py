@@ -403,7 +403,7 @@ def requires_tokens(one):
             equal(one.call(node, "GET", "/v1/cluster")[0], 401, f"the status of node {node} without a token")
         for words in ("run --rm -T lethectl", "exec -T -e LETHE_TOKEN node1 lethectl"):
             text = sh(f"docker compose {words} status", LETHE_TOKEN=secret)
-            check("3: 3 ready" in text, text)
+            check("All 3 nodes are healthy" in text, text)
         text = sh("chmod 600 auth/tokens; ! docker compose run --rm -T node1")
         check("'/auth/tokens' as user 10001: Permission denied" in text, text)
 
@@ -543,7 +543,7 @@ def restarts_as_a_whole(one):
 def lethectl_works_inside(one):
     """lethectl in a container reaches all nodes"""
     text = one.compose("exec", "-T", "node1", "lethectl", "status")
-    check("3: 3 ready" in text, text)
+    check("All 3 nodes are healthy" in text, text)
 
 
 def saves_and_restores(one):

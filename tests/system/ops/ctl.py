@@ -169,13 +169,7 @@ def test_status(cluster):
 
     def is_healthy():  # a node that pauses counts as down for a moment
         out = good(cluster, "status", nodes=[3])
-        for line in (
-            "healthy",
-            "nodes     3: 3 ready",
-            "slots     64: 64 with a leader, 0 degraded",
-            "replicas  3 of 3 up in every slot",
-        ):
-            check(line in out, out)
+        check(out.startswith("Serving. All 3 nodes are healthy.\n") and "64 slots with 3 replicas each" in out, out)
         shown = json.loads(good(cluster, "status", "-o", "json"))
         check(shown["healthy"] and [n["id"] for n in shown["nodes"]] == [1, 2, 3], str(shown))
         return good(cluster, "status", "--watch=200ms", "--count", "2")
@@ -240,9 +234,12 @@ def test_tail(cluster):
         retry(lambda: deleted() == [[3, 4]], 60, "the delete is shown")
         retry(lambda: set(asked_by(cluster, process)) & set(others), 60, "another node is read")
         code, out, err = ctl(cluster, "status", nodes=[others[0]])
-        check(code == 1 and "NOT HEALTHY" in out and f"node {asked[0]}: no answer" in out, f"{code} {out} {err}")
+        check(
+            code == 1 and f"Node {asked[0]} is down" in out and f"node {asked[0]}: no answer" in out,
+            f"{code} {out} {err}",
+        )
         code, _, err = ctl(cluster, "health", "--wait=1s")
-        check(code == 7 and "timed out, not healthy" in err, f"{code} {err}")
+        check(code == 7 and "timed out, not healthy" in err and " is down" in err, f"{code} {err}")
     finally:
         process.terminate()
         process.wait()

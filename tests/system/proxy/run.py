@@ -361,7 +361,7 @@ def test_no_majority(proxy, cluster):
     )
     retry(lambda: not proxy.servers("ready"), 60, "the proxy notices it")
     code, out, err = proxy.ctl("status")
-    check(code == 1 and "3: 0 ready" in out and "node 1: there is no leader" in out, code, out, err)
+    check(code == 1 and out.startswith("Not serving") and "node 1: there is no leader" in out, code, out, err)
     cluster.start(cluster.nodes[1:])
     proxy.wait_for(cluster.nodes)
 

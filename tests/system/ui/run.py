@@ -208,16 +208,16 @@ def test_overview(nodes, browser):
     browser.go(nodes.node(1), "/")
     soon(browser, "healthy", HAS, "#health", "healthy")
     soon(browser, "three nodes up", "return document.querySelectorAll('#nodes .card.ok').length === 3")
-    shows(browser, "#facts", "64 of 64", "3 of 3")
-    shows(browser, "#facts", "3 of 3\ncopies up in every slot", "never\nbacked up")
+    shows(browser, "#health", "Serving. All 3 nodes are healthy.")
+    shows(browser, "#erasures", "None: every erasure is purged")
+    shows(browser, "#totals", "never\nbacked up")
     identity = nodes.node(2).ask("GET", "/v1/cluster").json["cluster_id"]
     nodes.node(2).ask("POST", "/v1/admin/backup:confirm", {"cluster_id": identity}, expect=204)
-    soon(browser, "a differential backup is not enough", HAS, "#facts", "backed up in full")
+    soon(browser, "a differential backup is not enough", HAS, "#totals", "backed up in full")
     nodes.node(2).ask("POST", "/v1/admin/backup:confirm", {"cluster_id": identity, "full": True}, expect=204)
-    soon(browser, "the age of the backup", HAS, "#facts", "since the last backup")
+    soon(browser, "the age of the backup", HAS, "#totals", "since the last backup")
     shows(browser, "#totals", "242\nmessages", "KiB\nsize", " UTC\noldest unpurged delete")
     check(browser.text(".brand").strip() == "Lethe", browser.text(".brand"))
-    shows(browser, "#replicas", "All replicas are up to date")
     soon(browser, "charts", "return document.querySelectorAll('svg.spark').length === 6")
     # The page does not count its own requests.
     check(not any(browser.run("return state.history.reads")), "the chart has reads")
@@ -305,37 +305,15 @@ def test_strip(nodes, browser):
     check(shown == [["skipped", 800, 40], ["gone", 392, 8], ["gone", 984, 16], ["window", 840, 160]], str(shown))
 
 
-def test_growth(nodes, browser):
-    """While a slot lacks replicas, no part of the page calls it healthy."""
-    browser.go(nodes.node(1), "/")
-    # In one script, so that no reply of the node replaces the state meanwhile.
-    health, replicas, facts, tiles, silent = soon(
-        browser,
-        "healthy",
-        """
-        const text = (id) => document.getElementById(id).innerText;
-        if (!text("health").includes("healthy") || !text("facts").includes("192 of 192")) return null;
-        state.cluster.degraded_slot_count = 2;
-        for (const slot of state.slots.slice(0, 2)) {
-          slot.degraded = true;
-          slot.replicas = slot.replicas.slice(0, 1);
-        }
-        drawHealth(); drawOverview(); drawSlots();
-        const shown = [...["health", "replicas", "facts"].map(text), document.querySelectorAll(".tile.warn").length];
-        state.cluster.degraded_slot_count = 0;
-        for (const slot of state.slots) slot.degraded = false;
-        state.slots[5].replicas[1].state = "down";  // its node is up, or being drained
-        drawOverview();
-        return [...shown, text("replicas")];""",
-    )
-    check(
-        health == "2 slots degraded" and "2 slots with a missing replica: 0, 1" in replicas and "188 of 192" in facts,
-        health,
-        replicas,
-        facts,
-    )
-    check(tiles == 2, f"{tiles} tiles show it")
-    check("does not answer the leaders of 1 slot" in silent, silent)
+def test_alarm(nodes, browser):
+    """An alarm is listed with the members that the contract gives it."""
+    open_fast(nodes, browser, "overview")
+    schemas = call(nodes, "GET", "/openapi.json")["components"]["schemas"]
+    alarm = {"id": "2-diverged", "kind": "diverged", "node": 2, "active": True, "since": 1, "last": 1, "count": 1}
+    alarm |= {"diverged_slots": [5, 9], "detail": "the replicas differ"}
+    check(alarm.keys() == schemas["Alarm"]["properties"].keys(), schemas["Alarm"])
+    browser.run("window.change = (path, body) => path === '/v1/alarms' && body.alarms.push(arguments[0])", alarm)
+    shows(browser, "#alarms", "2-diverged", "5, 9", "the replicas differ")
 
 
 def test_rules(nodes, browser):
@@ -397,15 +375,14 @@ def test_deletes(nodes, browser):
     shows(browser, "#deletes tbody tr .next", "applied on 2 of 3")
     check("confirmed" not in browser.text("#deletes tbody tr"), "it waits for a consumer, but there is none")
     check("Download" not in browser.text("#deletes tbody tr"), "a certificate is offered before the purge")
-    shows(browser, "#deletes-note", "deletes in the delete log.", "still have 111 deleted messages")
+    shows(browser, "#deletes", "still have 111 deleted messages")
     browser.shot("deletes")
-    soon(browser, "the health label shows it", HAS, "#health", "1 node down")
+    shows(browser, "#health", "Serving. Node 3 is down; one more failure stops 64 slots.")
     browser.run("location.hash = '#slots'")
     soon(browser, "the tiles show it", "return document.querySelectorAll('.tile.warn').length > 60")
     browser.shot("slots-one-down")
     browser.run("location.hash = '#overview'")
-    soon(browser, "the overview counts what is down", HAS, "#replicas", "Node 3 is down: its 64 replicas")
-    shows(browser, "#facts", "2 of 3", "128 of 192", "copies up in the weakest slot")
+    shows(browser, "#nodes .card.bad", "Node 3", "down")
     browser.run("location.hash = '#deletes'")
     nodes.node(3).start().wait_ready()
     wait_until(lambda: browser.text("#deletes tbody tr .next") == "not purged", 60, "applied on all nodes")
@@ -431,14 +408,48 @@ def test_channels(nodes, browser):
     soon(browser, "the next page", HAS, "#channel", "#216")
 
 
-def test_audit(nodes, browser):
+def test_delete_filter(nodes, browser):
     """Deletes by operator."""
-    browser.go(nodes.node(2), "/ui/#audit")
-    soon(browser, "all deletes", HAS, "#audit", "gdpr-4711")
-    browser.type("#audit-operator", "bob")
-    browser.click("#audit-find button")
-    soon(browser, "only the deletes of bob", "return document.querySelectorAll('#audit tbody tr').length === 1")
-    browser.shot("audit")
+    browser.go(nodes.node(2), "/ui/#deletes")
+    soon(browser, "all deletes", HAS, "#deletes", "gdpr-4711")
+    browser.type("#deletes-operator", "bob")
+    browser.click("#deletes-find button")
+    soon(browser, "only the deletes of bob", "return document.querySelectorAll('#deletes tbody tr').length === 1")
+
+
+def test_long_list_of_deletes(nodes, browser):
+    """A list that is cut has the newest deletes, and says at its top that it lacks the others."""
+    for number in range(60):
+        call(nodes, "DELETE", fill_channel(nodes, f"many-{number}.", 1) + "/messages/1")
+    open_fast(nodes, browser, "deletes")
+    shows(browser, "#deletes > :first-child", "Only the newest 50 of")
+    shows(browser, "#deletes", *(f"many-{number}." for number in range(20, 60)))
+
+    browser.run("window.change = (path, body) => { if (path.includes('since=-24h')) body.more = true; }")
+    browser.run("document.querySelector('#deletes-since').value = '-24h'; refresh()")
+    shows(browser, "#deletes > :first-child", "deletes of the last hour are shown")
+    browser.run("document.querySelector('#deletes-since').value = ''")
+
+
+def test_erasures(nodes, browser):
+    """The overview begins with the open erasures, whether they are jobs or deletes, until they are purged."""
+    path = fill_channel(nodes, "poppy", 3)
+    kill_third(nodes)
+    single = call(nodes, "DELETE", f"{path}/messages/1?erase=true&reason=leak")["delete_id"]
+    ordinary = call(nodes, "DELETE", f"{path}/messages/3?reason=typo")["delete_id"]
+    selector = {"from_uid": "user-2.", "channel_id": "poppy", "erase": True, "salt": "1" * 32}
+    job = call(nodes, "POST", "/v1/messages:delete", selector)["id"]
+    browser.go(nodes.node(1), "/")
+    shows(browser, "#erasures", single, "leak", job, "node 3 (node down)")
+    check(ordinary not in browser.text("#erasures").split(), "an ordinary delete is listed")
+    browser.shot("one-down")
+    browser.resize(390, 844)
+    check(browser.run("return document.documentElement.scrollWidth") <= 390, "the list is wider than a phone")
+    browser.shot("phone-one-down")
+    browser.resize(1280, 900)
+
+    nodes.node(3).start().wait_ready()
+    shows(browser, "#erasures", "None: every erasure is purged")
 
 
 def test_user_job(nodes, browser):
@@ -459,15 +470,15 @@ def test_user_job(nodes, browser):
     nodes.node(3).start().wait_ready()
     soon(browser, "its end", HAS, "#jobs", "done")
     wait_until(lambda: browser.text("#jobs .done") == "applied", 60, "the first step")
-    browser.run("document.querySelector('#audit-operator').value = 'carol'; location.hash = '#audit'")
-    soon(browser, "one row", "return document.querySelectorAll('#audit tbody tr').length === 1")
-    row = browser.text("#audit tbody tr")
-    check("5 channels" in row and "5 deletes" in row and job in row and "team-" not in row, row)
-    browser.click("#audit summary")
-    soon(browser, "the channels", HAS, "#audit tbody tr", "2/team-4 1")
+    browser.run("document.querySelector('#deletes-operator').value = 'carol'; location.hash = '#deletes'")
+    soon(browser, "one row", "return document.querySelectorAll('#deletes tbody tr').length === 1")
+    row = browser.text("#deletes tbody tr")
+    check("5 channels" in row and "5 messages" in row and job in row and "team-" not in row, row)
+    browser.click("#deletes summary")
+    soon(browser, "the channels", HAS, "#deletes tbody tr", "2/team-4 1")
     check("zoe" not in browser.run("return document.documentElement.innerHTML"), "the name is shown")
-    browser.shot("audit-job")
-    browser.run("document.querySelector('#audit-operator').value = ''")
+    browser.shot("deletes-job")
+    browser.run("document.querySelector('#deletes-operator').value = ''")
 
 
 def test_edit(nodes, browser):
@@ -492,7 +503,7 @@ def open_fast(nodes, browser, address):
         window.setTimeout = (f, ms, ...more) => wait(f, ms === POLL_MS ? 50 : ms, ...more);
         Object.assign(window, { failing: /^$/, delayed: /^$/, change: null, updates: 0 });
         window.fetch = async (path, options) => {
-          updates += path === "/v1/cluster";
+          updates += path.startsWith("/v1/cluster");
           if (failing.test(path)) return Response.json({ detail: "not for you" }, { status: 401 });
           const reply = await send(path, options);
           if (delayed.test(path)) await new Promise((done) => { window.release = done; });
@@ -544,15 +555,13 @@ def test_deleted_texts_leave(nodes, browser):
 
 
 def test_forgotten_name_leaves_after_pause(nodes, browser):
-    for view in "audit", "deletes":
-        name = f"orchid-{view}"
-        call(nodes, "DELETE", fill_channel(nodes, name, 2) + "/messages/1")
-        open_fast(nodes, browser, "overview")
-        browser.click("#pause")
-        browser.run(f"location.hash = '#{view}'")
-        shows(browser, f"#{view}", name)
-        call(nodes, "POST", "/v1/messages:delete", {"channel_id": name, "forget_channels": True})
-        lacks(browser, name)
+    call(nodes, "DELETE", fill_channel(nodes, "orchid", 2) + "/messages/1")
+    open_fast(nodes, browser, "overview")
+    browser.click("#pause")
+    browser.run("location.hash = '#deletes'")
+    shows(browser, "#deletes", "orchid")
+    call(nodes, "POST", "/v1/messages:delete", {"channel_id": "orchid", "forget_channels": True})
+    lacks(browser, "orchid")
 
 
 def test_no_texts_without_updates(nodes, browser):
@@ -599,14 +608,15 @@ def test_one_request_fails(nodes, browser):
     """The other parts are still drawn, and what is missing is called unknown."""
     open_fast(nodes, browser, "channels/2/room-1")
     browser.run("failing = /alarms|metrics|deletes/")
-    shows(browser, "#health", "alarms unknown")
     shows(browser, "#channel", "hello 300", "the deletes could not be read")
 
     browser.run("failing = /slots/; location.hash = '#overview'")
-    shows(browser, "#health", "slots unknown")
     shows(browser, "#totals", "unknown\nchannels")
-    shows(browser, "#replicas", "The replicas are unknown")
-    shows(browser, "#facts", "3 of 3")
+    shows(browser, "#health", "healthy")
+
+    browser.run("failing = /alarms|erasures/")
+    shows(browser, "#alarms", "Access denied")
+    shows(browser, "#erasures", "Access denied")
 
 
 def test_missing_figures(nodes, browser):
@@ -615,11 +625,13 @@ def test_missing_figures(nodes, browser):
     browser.run(
         """window.change = (path, body) => {
           if (path === "/v1/slots") Object.assign(body.slots[0], { view: "local", channel_count: null });
+          if (path === "/v1/erasures") Object.assign(body, { erasures: [], unknown: "slot 7 has no leader" });
           if (path === "/v1/jobs") Object.assign(body, { jobs: [], unknown: "slot 0 has no leader" });
         }"""
     )
     shows(browser, "#totals", "unknown\nchannels")
-    shows(browser, "#health", "1 slot unknown")
+    shows(browser, "#erasures", "may be incomplete: slot 7 has no leader")
+    check("None" not in browser.text("#erasures"), "an incomplete list is called empty")
     browser.run("location.hash = '#jobs'")
     shows(browser, "#jobs", "slot 0 has no leader")
     line = browser.run("return spark([1, 1, null, 1, 1], '').lastChild.getAttribute('d')")
@@ -636,7 +648,7 @@ def test_theme_and_jobs(nodes, browser):
     after = browser.run("return getComputedStyle(document.body).backgroundColor")
     check(before != after, f"{before} stays")
     browser.shot("overview-other-theme")
-    for view in ("overview", "slots", "deletes", "channels", "audit", "jobs"):
+    for view in ("overview", "slots", "deletes", "channels", "jobs"):
         browser.run("location.hash = arguments[0]", "#" + view)
         soon(browser, view, "return !document.querySelector('#view-' + arguments[0]).hidden", view)
 
@@ -648,7 +660,7 @@ def test_silence(_, browser):
 
 
 def test_picture(_, browser):
-    """Chat data with a delete in each state. Its screenshot is docs/images/status-page.png."""
+    """Chat data with open erasures, while a node is down. Its screenshot is docs/images/status-page.png."""
     with TemporaryCluster(*STEADY) as nodes:
 
         def delete(channel, reason, operator, **what):
@@ -656,7 +668,7 @@ def test_picture(_, browser):
                 nodes,
                 "POST",
                 f"/v1/channels/2/{channel}/messages:batch",
-                {"messages": [{"payload": "See you at 10"}] * 400},
+                {"messages": [{"payload": "See you at 10", "from_uid": "ann"}] * 400},
             )
             return call(
                 nodes, "POST", f"/v1/channels/2/{channel}/deletes", {"reason": reason, "operator": operator, **what}
@@ -668,10 +680,36 @@ def test_picture(_, browser):
         delete("support-4711", "GDPR request", "privacy-team", start_seq=100, end_seq=200, erase=True)
         delete("town-square", "spam", "moderator", start_seq=340, end_seq=358)
         delete("support-5120", "card number", "jonas", seqs=[12, 14])
-        browser.resize(1100, 650)
-        browser.go(nodes.node(1), "/ui/#deletes")
-        has_steps(browser, "#deletes", 1, 1, 2, 2, 2)
-        shows(browser, "#consumers", "search-index")
+        retry(
+            lambda: [e["purged_everywhere"] for e in call(nodes, "GET", "/v1/erasures")["erasures"]] == [True],
+            60,
+            "the purges",
+        )
+        call(
+            nodes,
+            "POST",
+            "/v1/admin/backup:confirm",
+            {"cluster_id": call(nodes, "GET", "/v1/cluster")["cluster_id"], "full": True},
+        )
+        kill_third(nodes)
+        call(
+            nodes,
+            "POST",
+            "/v1/messages:delete",
+            {
+                "from_uid": "ann",
+                "erase": True,
+                "salt": "1" * 32,
+                "channel_prefix": "team-",
+                "reason": "request 4712",
+                "operator": "privacy-team",
+            },
+        )
+        browser.resize(1100, 720)
+        browser.go(nodes.node(1), "/ui/")
+        shows(browser, "#erasures", "consumer search-index", "node 3 (node down)", "399 messages")
+        shows(browser, "#totals", "size of the messages")
+        wait_until(lambda: "nodes 1" not in browser.text("#erasures"), 60, "the other nodes have purged")
         browser.shot("status-page")
 
 
@@ -695,7 +733,7 @@ def test_unreachable(nodes, browser):
     browser.go(nodes.node(3), "/ui/")
     soon(browser, "healthy", HAS, "#health", "healthy")
     nodes.node(3).kill()
-    soon(browser, "the page reports the node as unreachable", HAS, "#health", "unreachable")
+    shows(browser, "#health", "The state of the cluster is unknown.")
     shows(browser, "#banner", "Node 3 does not respond", "The figures below are from")
     soon(browser, "old figures look old", "return getComputedStyle(document.querySelector('main')).opacity < 1")
     nodes.node(3).start().wait_ready()
@@ -704,7 +742,7 @@ def test_unreachable(nodes, browser):
 
 
 def test_proxy(nodes, browser):
-    """Behind a proxy, the charts have the metrics of one node. A node that cannot be asked is named."""
+    """Behind a proxy, the charts have the metrics of one node. The list of alarms says if it lacks a node."""
     browser.go(nodes.node(1), "/ui/")
     shows(browser, "#sampled", "of node 1")
     sampled = browser.run(
@@ -718,7 +756,7 @@ def test_proxy(nodes, browser):
     )
     check(sampled == ["1", 0, "2", 1], sampled)
     kill_third(nodes)
-    shows(browser, "#alarms", "Node 3 is left out")
+    shows(browser, "#alarms", "The nodes that answered have no alarms")
     nodes.node(3).start().wait_ready()
 
 
@@ -727,9 +765,8 @@ def test_no_leader(nodes, browser):
     browser.go(nodes.node(1), "/")
     nodes.node(2).kill()
     nodes.node(3).kill()
-    soon(browser, "no leaders", HAS, "#facts", "0 of 64")
-    soon(browser, "the slots are counted", HAS, "#replicas", "64 slots without a leader")
-    shows(browser, "#facts", "0 of 192")
+    shows(browser, "#health", "Not serving: no slot has a leader. Node 1 cannot reach nodes 2 and 3.")
+    shows(browser, "#erasures", "leader")
     browser.shot("no-leader")
     browser.run("location.hash = '#channels/2/room-1'")
     soon(browser, "the reason why no messages are shown", HAS, "#channel", "leader")
@@ -743,10 +780,11 @@ TESTS = (
     test_times,
     test_gaps,
     test_strip,
-    test_growth,
+    test_alarm,
     test_channels,
-    test_audit,
+    test_delete_filter,
     test_deletes,
+    test_erasures,
     test_rules,
     test_holds,
     test_user_job,
@@ -758,6 +796,7 @@ TESTS = (
     test_one_request_fails,
     test_missing_figures,
     test_theme_and_jobs,
+    test_long_list_of_deletes,
     test_silence,
     test_phone,
     test_unreachable,

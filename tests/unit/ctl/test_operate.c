@@ -10,7 +10,7 @@
         "{\"cluster_name\":\"c\",\"version\":\"1\",\"nodes\":["                                                        \
         "{\"id\":1,\"state\":\"up\",\"http_address\":\"%URL%\",\"slot_count\":2,\"leader_count\":1},"                  \
         "{\"id\":2,\"state\":\"down\",\"http_address\":\"127.0.0.1:1\",\"slot_count\":2}],"                            \
-        "\"slot_count\":2,\"led_slot_count\":2,\"degraded_slot_count\":1}",                                            \
+        "\"slot_count\":2,\"led_slot_count\":2,\"under_replicated_slot_count\":1}",                                    \
     }
 #define SLOTS                                                                                                          \
     {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \

@@ -13,10 +13,12 @@
 #define COPIES                                                                                                         \
     "\"copies\":{\"up_count\":1,\"wanted_count\":1},\"last_backup\":{\"ended_at\":86400000,\"age_ms\":7260000},"       \
     "\"last_full_backup\":{\"ended_at\":82800000,\"age_ms\":10860000},"
-#define CLUSTER(led, degraded)                                                                                         \
+#define CLUSTER(healthy, summary)                                                                                      \
     {"GET /v1/cluster",                                                                                                \
-     "{\"cluster_name\":\"c\",\"version\":\"9\"," COPIES NODES("up") ",\"slot_count\":1,\"led_slot_count\":" led       \
-                                                                     ",\"degraded_slot_count\":" degraded "}"}
+     "{\"cluster_name\":\"c\",\"version\":\"9\"," COPIES NODES(                                                        \
+         "up") ",\"slot_count\":1,\"health\":{\"healthy\":" healthy ",\"summary\":\"" summary "\"}}"}
+#define WELL CLUSTER("true", "All is well.")
+#define UNWELL CLUSTER("false", "Something is wrong.")
 #define READY {"GET /readyz", "ok"}
 #define NO_ALARMS {"GET /v1/alarms", "{\"alarms\":[]}"}
 #define SLOTS                                                                                                          \
@@ -25,50 +27,43 @@
                        "\"channel_count\":3,\"replicas\":[{\"node\":1,\"match_index\":7,"                              \
                        "\"state\":\"replicate\"}]}]}"}
 
-/* The leader of the slot knows more than the node that was asked. */
-#define DEGRADED                                                                                                       \
+#define BEHIND                                                                                                         \
     {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \
-                       "\"degraded\":true,\"replicas\":[{\"node\":1,\"state\":\"down\"}]}]}"}
+                       "\"replicas\":[{\"node\":2,\"state\":\"probe\"}]}]}"}
 
 START_TEST(test_status)
 {
-    struct probe well = {.rows = {CLUSTER("1", "0"), SLOTS, NO_ALARMS}};
+    struct probe well = {.rows = {WELL, SLOTS, NO_ALARMS}};
     ck_assert_int_eq(PROBE(&well, "status"), CTL_OK);
-    ck_assert(probe_said(&well, "c, version 9, ") &&
-              probe_said(&well, ": healthy\nnodes     1: 1 ready\n"
-                                "slots     1: 1 with a leader, 0 degraded\n"
-                                "replicas  1 of 1 up in every slot\n"
-                                "lag       none\n"
-                                "backup    2 h 1 m ago, at 1970-01-02T00:00:00.000Z\n"
+    ck_assert_ptr_eq(strstr(well.out, "All is well.\n\ncluster   c, version 9, 1 slot with 1 replica each"), well.out);
+    ck_assert(probe_said(&well, "backup    2 h 1 m ago, at 1970-01-02T00:00:00.000Z\n"
                                 "          last full backup 3 h 1 m ago, at 1970-01-01T23:00:00.000Z\n"
                                 "logs      1,234 entries in 2.0 KiB; 5 delete records; 3 channels\n"
                                 "alarms    none\n"));
     ck_assert(probe_said(&well, "   1  -     yes    up         1        1    0  9.8"));
-    struct probe degraded = {.rows = {CLUSTER("1", "1"), SLOTS, NO_ALARMS}};
-    ck_assert_int_eq(PROBE(&degraded, "status"), CTL_REFUSED);
-    ck_assert(probe_said(&degraded, "NOT HEALTHY"));
-    struct probe behind = {.rows = {CLUSTER("1", "0"), DEGRADED, NO_ALARMS}};
+    struct probe behind = {.rows = {UNWELL, BEHIND, NO_ALARMS}};
     ck_assert_int_eq(PROBE(&behind, "status"), CTL_REFUSED);
-    ck_assert(probe_said(&behind, "1 with a leader, 1 degraded\n"));
-    ck_assert(probe_said(&behind, "lag       in 1 slot\n"));
-    struct probe leaderless = {.rows = {CLUSTER("0", "0"), SLOTS, NO_ALARMS}};
-    ck_assert_int_eq(PROBE(&leaderless, "status", "-o", "json"), CTL_REFUSED);
-    ck_assert(probe_said(&leaderless, "\"healthy\": false,"));
+    ck_assert(probe_said(&behind, "Something is wrong.\n") && probe_said(&behind, "   0     2  -     connecting"));
+    ck_assert_int_eq(PROBE(&behind, "status", "-o", "json"), CTL_REFUSED);
+    ck_assert(probe_said(&behind, "\"healthy\": false,") &&
+              probe_said(&behind, "\"summary\": \"Something is wrong.\""));
+    /* The replicas of a node that is down are not listed one by one. */
+    struct probe down = {.rows = {{"GET /v1/cluster", "{\"unreachable\":[{\"node\":2}]}"}, BEHIND, NO_ALARMS}};
+    ck_assert_int_eq(PROBE(&down, "status"), CTL_REFUSED);
+    ck_assert(!probe_said(&down, "connecting"));
     /* Only the leader of a slot knows how far its replicas are behind. */
-    struct probe unknown = {.rows = {CLUSTER("0", "1"),
+    struct probe unknown = {.rows = {UNWELL,
                                      NO_ALARMS,
                                      {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":0,\"view\":\"local\","
                                                         "\"replicas\":[{\"node\":1,\"lag_count\":0}]}]}"}}};
     ck_assert_int_eq(PROBE(&unknown, "status"), CTL_REFUSED);
     ck_assert(probe_said(&unknown, "   1  -     yes    up         1        1    -  9.8"));
-    ck_assert(probe_said(&unknown, "   0     -  -     no leader    -  -"));
-    ck_assert(probe_said(&unknown, "lag       none seen; unknown in 1 slot without a leader\n"));
-    /* Alarms that cannot be listed may exist. */
-    struct probe unlisted = {.rows = {CLUSTER("1", "0"), SLOTS, {"GET /v1/alarms", "{}", 500}}};
-    ck_assert_int_eq(PROBE(&unlisted, "status"), CTL_REFUSED);
-    ck_assert(probe_said(&unlisted, "NOT HEALTHY") && probe_said(&unlisted, "alarms    unknown: status 500\n"));
+    /* The server knows the alarms, also if this token may not list them. */
+    struct probe unlisted = {.rows = {WELL, SLOTS, {"GET /v1/alarms", "{}", 500}}};
+    ck_assert_int_eq(PROBE(&unlisted, "status"), CTL_OK);
+    ck_assert(probe_said(&unlisted, "alarms    unknown: status 500\n"));
     struct probe alarmed = {
-        .rows = {CLUSTER("1", "0"),
+        .rows = {UNWELL,
                  SLOTS,
                  {"GET /v1/alarms", "{\"alarms\":[{\"id\":\"1-nospace\",\"kind\":\"nospace\",\"node\":1,"
                                     "\"detail\":\"2 % free\"}]}"},
@@ -80,7 +75,7 @@ START_TEST(test_status)
                                    "jobs      check 1-2, 25 %\n"));
     static const char overdue[] = "{\"alarms\":[],\"overdue\":[{\"id\":\"1-purge\",\"work\":\"purge\",\"node\":1,"
                                   "\"slot\":3,\"overdue_ms\":5000,\"blocked_by\":[\"snapshot\"]}]}";
-    struct probe late = {.rows = {CLUSTER("1", "0"), SLOTS, {"GET /v1/alarms", overdue}}};
+    struct probe late = {.rows = {WELL, SLOTS, {"GET /v1/alarms", overdue}}};
     ck_assert_int_eq(PROBE(&late, "status"), CTL_OK);
     ck_assert(probe_said(&late, "overdue   purge, node 1, slot 3: 5"));
     ck_assert(probe_said(&late, " late; a backup, export or check still reads its old files (blocked by snapshot)\n"));
@@ -125,7 +120,7 @@ END_TEST
 
 START_TEST(test_watch)
 {
-    struct probe probe = {.rows = {CLUSTER("1", "0"), SLOTS, NO_ALARMS}};
+    struct probe probe = {.rows = {WELL, SLOTS, NO_ALARMS}};
     ck_assert_int_eq(PROBE(&probe, "status", "--watch=100ms", "--count", "3"), CTL_OK);
     const char *second = strstr(probe.out + 1, "\n\ncluster ");
     ck_assert(second != NULL && strstr(second + 2, "\n\ncluster ") != NULL);
@@ -257,22 +252,16 @@ END_TEST
 
 START_TEST(test_exit_when_healthy)
 {
-    struct probe probe = {
-        .rows = {{"GET /readyz", "{\"code\":\"starting\"}", 503, 2}, READY, CLUSTER("1", "0"), SLOTS}};
+    struct probe probe = {.rows = {{"GET /readyz", "{\"code\":\"starting\"}", 503, 2}, READY, WELL, SLOTS}};
     ck_assert_int_eq(PROBE(&probe, "health", "--wait=10s"), CTL_OK);
-    ck_assert_str_eq(probe.out, "healthy\n");
+    ck_assert_str_eq(probe.out, "All is well.\n");
     ck_assert(probe_told(&probe, "503 starting"));
-    struct probe degraded = {.rows = {READY, CLUSTER("1", "1")}};
-    ck_assert_int_eq(PROBE(&degraded, "health", "--wait=400ms"), CTL_NOT_YET);
-    ck_assert(probe_told(&degraded, "timed out, not healthy: 1 of 1 slot with a leader, 1 degraded\n"));
-    struct probe behind = {.rows = {READY, CLUSTER("1", "0"), DEGRADED}};
-    ck_assert_int_eq(PROBE(&behind, "health", "--wait=400ms"), CTL_NOT_YET);
-    struct probe unknown = {.rows = {READY, CLUSTER("1", "0"), {"GET /v1/slots ", "{\"slots\":[{\"leader\":0}]}"}}};
+    struct probe unwell = {.rows = {READY, UNWELL}};
+    ck_assert_int_eq(PROBE(&unwell, "health", "--wait=400ms"), CTL_NOT_YET);
+    ck_assert(probe_told(&unwell, "timed out, not healthy: Something is wrong.\n"));
+    struct probe unknown = {.rows = {READY, {"GET /v1/cluster", "{}", 403}}};
     ck_assert_int_eq(PROBE(&unknown, "health", "--wait=400ms"), CTL_NOT_YET);
-    struct probe other = {
-        .rows = {READY, {"GET /v1/cluster", "{\"nodes\":[{\"id\":2,\"report\":{\"detail\":\"behind\"}}]}"}}};
-    ck_assert_int_eq(PROBE(&other, "health", "--wait=400ms"), CTL_NOT_YET);
-    ck_assert(probe_told(&other, "not healthy: node 2: behind"));
+    ck_assert(probe_told(&unknown, "the state of the cluster is unknown: status 403"));
     struct probe silent = {.rows = {{"GET /readyz", NULL}}};
     ck_assert_int_eq(PROBE(&silent, "health", "--wait=300ms"), CTL_NOT_YET);
 }

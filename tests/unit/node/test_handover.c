@@ -704,7 +704,7 @@ START_TEST(the_answer_to_a_transfer_names_the_new_leader)
 }
 END_TEST
 
-static uint32_t degraded(struct world *world, node_id id)
+static uint32_t under_replicated(struct world *world, node_id id)
 {
     struct node_cluster cluster;
     node_get_cluster(world_node(world, id), &cluster);
@@ -712,14 +712,14 @@ static uint32_t degraded(struct world *world, node_id id)
     for (uint32_t i = 0; i < cluster.slots_total; i++) {
         struct node_slot slot;
         ck_assert(node_get_slot(world_node(world, id), i, &slot));
-        marked += slot.degraded;
+        marked += slot.under_replicated;
     }
-    ck_assert_uint_eq(marked, cluster.slots_degraded);
-    return cluster.slots_degraded;
+    ck_assert_uint_eq(marked, cluster.slots_under_replicated);
+    return cluster.slots_under_replicated;
 }
 
 /* Also for slots that it does not lead. */
-START_TEST(every_node_counts_the_degraded_slots)
+START_TEST(every_node_counts_the_under_replicated_slots)
 {
     struct world_options options;
     world_options_init(&options, 3, 22);
@@ -737,15 +737,15 @@ START_TEST(every_node_counts_the_degraded_slots)
         test_call_done(&call);
     }
     world_run(world, 3000);
-    ck_assert_uint_eq(degraded(world, leader), 0);
-    ck_assert_uint_eq(degraded(world, other), 0);
+    ck_assert_uint_eq(under_replicated(world, leader), 0);
+    ck_assert_uint_eq(under_replicated(world, other), 0);
     world_crash(world, gone, MEMDISK_KEEP_ALL);
     world_run(world, 4000);
-    ck_assert_uint_eq(degraded(world, leader), 6);
-    ck_assert_uint_eq(degraded(world, other), 6);
+    ck_assert_uint_eq(under_replicated(world, leader), 6);
+    ck_assert_uint_eq(under_replicated(world, other), 6);
     test_start(world, gone);
     world_run(world, 4000);
-    ck_assert_uint_eq(degraded(world, other), 0);
+    ck_assert_uint_eq(under_replicated(world, other), 0);
     world_crash(world, gone, MEMDISK_KEEP_ALL);
     world_crash(world, leader, MEMDISK_KEEP_ALL);
     world_run(world, 4000);
@@ -807,7 +807,7 @@ START_TEST(a_handover_is_no_outage)
             for (int step = 0; step < 800; step++) {
                 world_run(world, 5);
                 for (node_id id = 1; id <= nodes; id++) {
-                    ck_assert_msg(has_all_leaders(world, id) && degraded(world, id) == 0,
+                    ck_assert_msg(has_all_leaders(world, id) && under_replicated(world, id) == 0,
                                   "node %llu of %u, round %u, after %d ms", LLU(id), nodes, round, step * 5);
                 }
             }
@@ -1008,7 +1008,7 @@ Suite *suite_handover(void)
     return UNIT_SUITE(
         "handover", 120, a_leader_whose_disk_hangs_hands_over, a_leader_whose_reads_are_slow_reports_it_and_leads_on,
         a_node_whose_reads_hang_is_no_successor, a_read_that_hangs_on_a_thread_of_the_server_is_noticed,
-        the_answer_to_a_transfer_names_the_new_leader, every_node_counts_the_degraded_slots,
+        the_answer_to_a_transfer_names_the_new_leader, every_node_counts_the_under_replicated_slots,
         an_abandoned_call_does_not_start_again, an_abandoned_call_does_not_follow_a_refusal,
         calls_succeed_during_a_transfer, a_command_succeeds_in_the_turn_in_which_the_leader_steps_down,
         a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,

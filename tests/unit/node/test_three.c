@@ -691,7 +691,7 @@ START_TEST(a_node_with_a_damaged_log_has_no_vote)
     test_call_done(&call);
     struct node_cluster cluster;
     node_get_cluster(world_node(world, lossy), &cluster);
-    ck_assert_uint_eq(cluster.slots_degraded, 1);
+    ck_assert_uint_eq(cluster.slots_under_replicated, 1);
     test_start(world, leader);
     node_id next = world_elect(world, 0);
     ck_assert_uint_ne(next, 0);

@@ -1,0 +1,216 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Builds the summary of the cluster (summary.h). It begins with what clients notice, and goes on with a clause for each
+ * cause: "Serving. Node 3 is down; one more failure stops 64 slots." A fault that follows from an earlier clause is
+ * left out, such as the missing replicas of a node that is down. */
+#include "http/cluster/summary.h"
+
+#include <inttypes.h>
+
+static void count_need(struct slot_tally *tally, node_id node)
+{
+    uint32_t at = 0;
+    while (at < tally->needs_count && tally->needs[at].node != node)
+        at++;
+    if (at == ARRAY_LEN(tally->needs)) /* the ids come from other nodes */
+        return;
+
+    tally->needs[at].node = node;
+    tally->needs[at].slots++;
+    tally->needs_count = MAX(tally->needs_count, at + 1);
+}
+
+void summary_count_slot(struct slot_tally *tally, const struct node_slot *slot, bool is_leader_view)
+{
+    tally->total++;
+    if (!is_leader_view) {
+        bool has_leader = slot->leader != 0 || slot->in_handover;
+        tally->unseen += has_leader;
+        tally->leaderless += !has_leader;
+        return;
+    }
+
+    tally->refusing += slot->refuses_appends;
+    tally->under_replicated += slot->under_replicated;
+    for (uint32_t i = 0; slot->under_replicated && i < slot->replicas_count; i++)
+        if (slot->replicas[i].is_needed && slot->replicas[i].state != NODE_DOWN)
+            count_need(tally, slot->replicas[i].node);
+}
+
+/* ---- nodes ------------------------------------------------------------------------------------ */
+
+/* A node is in the first of these conditions that applies. */
+enum condition { DOWN, SILENT, DEGRADED, UNREADY, READY, CONDITIONS };
+
+static bool has_alarm(const struct reported *reported, enum node_alarm_kind kind, bool is_active)
+{
+    for (uint32_t i = 0; reported->failure == NULL && i < reported->report.alarms_count; i++)
+        if (reported->report.alarms[i].kind == kind && reported->report.alarms[i].active == is_active)
+            return true;
+    return false;
+}
+
+static enum condition condition_of(const struct reports *reports, uint32_t index)
+{
+    const struct reported *reported = &reports->nodes[index];
+    if (reported->failure != NULL)
+        return reports->cluster->peers[index].up ? SILENT : DOWN;
+    if (has_alarm(reported, NODE_ALARM_DEGRADED, /* is_active */ true))
+        return DEGRADED;
+    return reported->report.readiness.err == OK ? READY : UNREADY;
+}
+
+/* Returns what precedes item `index` of a list with `count` items, as in "1, 2 and 3". */
+static const char *list_separator(uint32_t index, uint32_t count)
+{
+    if (index == 0)
+        return "";
+    return index + 1 == count ? " and " : ", ";
+}
+
+/* Appends the nodes in a condition, of which there are `count`: "node 3" or "nodes 2 and 3". */
+static void append_nodes(struct buf *out, const struct reports *reports, enum condition condition, uint32_t count)
+{
+    buf_append_string(out, count == 1 ? "node " : "nodes ");
+    for (uint32_t i = 0, listed = 0; i < reports->count; i++)
+        if (condition_of(reports, i) == condition)
+            buf_printf(out, "%s%" PRIu64, list_separator(listed++, count), reports->nodes[i].node);
+}
+
+/* ---- clauses ---------------------------------------------------------------------------------- */
+
+static struct buf *begin_clause(struct buf *clauses)
+{
+    buf_append_string(clauses, clauses->len > 0 ? "; " : "");
+    return clauses;
+}
+
+static const char *plural_s(uint32_t count)
+{
+    return count == 1 ? "" : "s";
+}
+
+/* counts: the number of nodes in each condition. */
+static void add_node_clauses(struct buf *clauses, const struct reports *reports, const uint32_t *counts,
+                             const struct slot_tally *slots)
+{
+    static const char *const predicates[READY][2] = {[DOWN] = {"is down", "are down"},
+                                                     [SILENT] = {"does not answer", "do not answer"},
+                                                     [DEGRADED] = {"is degraded", "are degraded"},
+                                                     [UNREADY] = {"is not ready", "are not ready"}};
+
+    for (enum condition condition = DOWN; condition < READY; condition++) {
+        uint32_t count = counts[condition];
+        bool only_lacks_leaders = condition == UNREADY && slots->leaderless > 0 && counts[DOWN] > 0;
+        if (count == 0 || only_lacks_leaders)
+            continue;
+
+        /* A node that reaches no majority cannot tell whether the others are down, or it is cut off. */
+        bool may_be_cut_off = condition == DOWN && 2 * count >= reports->count;
+        begin_clause(clauses);
+        if (may_be_cut_off)
+            buf_printf(clauses, "node %" PRIu64 " cannot reach ", reports->cluster->self);
+        append_nodes(clauses, reports, condition, count);
+        if (!may_be_cut_off)
+            buf_printf(clauses, " %s", predicates[condition][count > 1]);
+    }
+}
+
+/* Adds a clause with the kinds of alarms whose cause lasts (is_active) or has ended, if there are any. The alarm
+ * `degraded` is left out, because it is a condition of its node. */
+static void add_alarm_clause(struct buf *clauses, const struct reports *reports, bool is_active)
+{
+    const char *slugs[NODE_ALARM_KINDS];
+    uint32_t count = 0;
+    for (enum node_alarm_kind kind = 0; kind < NODE_ALARM_KINDS; kind++) {
+        bool is_raised = false;
+        for (uint32_t i = 0; i < reports->count; i++)
+            is_raised |= has_alarm(&reports->nodes[i], kind, is_active);
+        if (is_raised && kind != NODE_ALARM_DEGRADED)
+            slugs[count++] = node_alarm_slug(kind);
+    }
+    if (count == 0)
+        return;
+
+    buf_printf(begin_clause(clauses), "the alarm%s ", plural_s(count));
+    for (uint32_t i = 0; i < count; i++)
+        buf_printf(clauses, "%s%s", list_separator(i, count), slugs[i]);
+    if (is_active)
+        buf_append_string(clauses, count == 1 ? " is raised" : " are raised");
+    else
+        buf_append_string(clauses, count == 1 ? " waits to be cleared" : " wait to be cleared");
+}
+
+/* Adds how many slots the failure of another node would stop, if any. */
+static void add_risk_clause(struct buf *clauses, const struct slot_tally *slots)
+{
+    uint32_t most = 0, fewest = UINT32_MAX;
+    for (uint32_t i = 0; i < slots->needs_count; i++) {
+        most = MAX(most, slots->needs[i].slots);
+        fewest = MIN(fewest, slots->needs[i].slots);
+    }
+    if (most > 0)
+        buf_printf(begin_clause(clauses), "one more failure stops %s%u slot%s", fewest < most ? "up to " : "", most,
+                   plural_s(most));
+}
+
+/* Adds a clause for each fault. Adds none if, and only if, all nodes, slots and alarms are as they should be. */
+static void add_faults(struct buf *clauses, const struct slot_tally *slots, const struct reports *reports)
+{
+    uint32_t counts[CONDITIONS] = {0};
+    for (uint32_t i = 0; i < reports->count; i++)
+        counts[condition_of(reports, i)]++;
+    add_node_clauses(clauses, reports, counts, slots);
+
+    bool lacks_nodes = counts[DOWN] + counts[SILENT] > 0;
+    if (slots->unseen > 0 && !lacks_nodes)
+        buf_printf(begin_clause(clauses), "the leader does not answer in %u slot%s", slots->unseen,
+                   plural_s(slots->unseen));
+    if (slots->under_replicated > 0 && !lacks_nodes)
+        buf_printf(begin_clause(clauses), "a replica is missing or behind in %u slot%s", slots->under_replicated,
+                   plural_s(slots->under_replicated));
+
+    add_alarm_clause(clauses, reports, /* is_active */ true);
+    add_risk_clause(clauses, slots);
+}
+
+/* ---- the sentence ----------------------------------------------------------------------------- */
+
+/* Appends what clients notice. Returns whether all slots serve. */
+static bool append_service(struct buf *out, const struct slot_tally *slots)
+{
+    if (slots->leaderless == slots->total)
+        buf_append_string(out, "Not serving: no slot has a leader.");
+    else if (slots->leaderless > 0)
+        buf_printf(out, "Partly serving: there is no leader in %u of %u slots.", slots->leaderless, slots->total);
+    else if (slots->refusing > 0)
+        buf_printf(out, "Partly serving: sends are refused in %u of %u slots.", slots->refusing, slots->total);
+    else
+        buf_append_string(out, "Serving.");
+    return slots->total > 0 && slots->leaderless + slots->refusing == 0;
+}
+
+json_t *summary_of_cluster(const struct slot_tally *slots, const struct reports *reports)
+{
+    struct buf text = BUF_INIT, clauses = BUF_INIT;
+    bool is_serving = append_service(&text, slots);
+    add_faults(&clauses, slots, reports);
+
+    bool is_healthy = is_serving && clauses.len == 0;
+    if (is_healthy && reports->count == 1)
+        buf_append_string(&clauses, "the only node is healthy");
+    else if (is_healthy)
+        buf_printf(&clauses, "all %u nodes are healthy", reports->count);
+
+    /* Such an alarm reports a past event, so it does not count against the health. */
+    add_alarm_clause(&clauses, reports, /* is_active */ false);
+
+    if (clauses.len > 0) {
+        clauses.data[0] -= 'a' - 'A'; /* each clause begins with a small letter */
+        buf_printf(&text, " %s.", buf_string(&clauses));
+    }
+    json_t *ret = JTREE_OBJECT({"serving", json_boolean(is_serving)}, {"healthy", json_boolean(is_healthy)},
+                               {"summary", jtree_text(buf_string(&text))});
+    buf_done(&text);
+    buf_done(&clauses);
+    return ret;
+}
