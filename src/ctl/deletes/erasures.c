@@ -39,8 +39,8 @@ static int fetch_erasures(struct ctl *ctl, json_t *erasures)
 static const char *state_of(const json_t *erasure)
 {
     if (!jtree_get_bool(erasure, "applied_everywhere", false))
-        return "not applied";
-    return jtree_get_bool(erasure, "purged_everywhere", false) ? "not confirmed" : "not purged";
+        return "applying";
+    return jtree_get_bool(erasure, "purged_everywhere", false) ? "confirming" : "purging";
 }
 
 /* Appends, for example, "node 3 (it is down), consumer search". */

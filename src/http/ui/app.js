@@ -403,7 +403,8 @@ async function updateTotals() {
   const began = performance.now();
   if (began < state.totalsDue) return;
   state.totalsDue = Infinity;
-  const unknown = (name) => (problem) => [["unknown", name + ": " + problem.message]];
+  const reasonOf = (problem) => problem.code === "no_leader" ? "" : ": " + problem.message; // the summary has that one
+  const unknown = (name) => (problem) => [["unknown", name + reasonOf(problem)]];
   const stored = await ask("/v1/messages:count", { post: { all: true } }).then(
     (found) => [counted(found.message_count, "message"), [bytes(found.bytes), "size of the messages"]],
     unknown("messages"));
@@ -833,6 +834,7 @@ function progressOfErasure(erasure) {
   const nodes = erasure.waits_for.filter((one) => one.node), consumers = erasure.waits_for.filter((one) => one.consumer);
   return {
     applied: erasure.applied_everywhere,
+    applying: "being applied",
     purged: erasure.purged_everywhere,
     confirmed: erasure.confirmed_everywhere,
     hasNoConsumer: consumers.length === 0 && !erasure.purged_everywhere,
@@ -858,7 +860,7 @@ async function erasuresPart() {
       { name: "Reason", class: "wrap", of: (e) => twoLines(e.reason || "–", e.operator) },
       { name: "State", of: (e) => stepsOf(progressOfErasure(e)) },
       { name: "Waits for", class: "wrap", of: (e) => waitsCell(progressOfErasure(e)) },
-    ], shown, more || unknown ? "" : "None: every erasure is purged and confirmed."),
+    ], shown, more || unknown ? "" : "No erasure is open."),
   ];
 }
 

@@ -209,7 +209,7 @@ def test_overview(nodes, browser):
     soon(browser, "healthy", HAS, "#health", "healthy")
     soon(browser, "three nodes up", "return document.querySelectorAll('#nodes .card.ok').length === 3")
     shows(browser, "#health", "Serving. All 3 nodes are healthy.")
-    shows(browser, "#erasures", "None: every erasure is purged")
+    shows(browser, "#erasures", "No erasure is open")
     shows(browser, "#totals", "never\nbacked up")
     identity = nodes.node(2).ask("GET", "/v1/cluster").json["cluster_id"]
     nodes.node(2).ask("POST", "/v1/admin/backup:confirm", {"cluster_id": identity}, expect=204)
@@ -449,7 +449,7 @@ def test_erasures(nodes, browser):
     browser.resize(1280, 900)
 
     nodes.node(3).start().wait_ready()
-    shows(browser, "#erasures", "None: every erasure is purged")
+    shows(browser, "#erasures", "No erasure is open")
 
 
 def test_user_job(nodes, browser):
@@ -631,7 +631,7 @@ def test_missing_figures(nodes, browser):
     )
     shows(browser, "#totals", "unknown\nchannels")
     shows(browser, "#erasures", "may be incomplete: slot 7 has no leader")
-    check("None" not in browser.text("#erasures"), "an incomplete list is called empty")
+    check("No erasure" not in browser.text("#erasures"), "an incomplete list is called empty")
     browser.run("location.hash = '#jobs'")
     shows(browser, "#jobs", "slot 0 has no leader")
     line = browser.run("return spark([1, 1, null, 1, 1], '').lastChild.getAttribute('d')")
@@ -685,12 +685,8 @@ def test_picture(_, browser):
             60,
             "the purges",
         )
-        call(
-            nodes,
-            "POST",
-            "/v1/admin/backup:confirm",
-            {"cluster_id": call(nodes, "GET", "/v1/cluster")["cluster_id"], "full": True},
-        )
+        backup = {"cluster_id": call(nodes, "GET", "/v1/cluster")["cluster_id"], "full": True}
+        nodes.node(1).ask("POST", "/v1/admin/backup:confirm", backup, expect=204)
         kill_third(nodes)
         call(
             nodes,
