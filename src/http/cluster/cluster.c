@@ -206,7 +206,7 @@ struct slot_walk {
     struct node_slot *view;          /* buffer for the view of one slot */
     void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leader_view);
     request_handler *on_end;
-    struct slot_tally *tally; /* in arena; for cluster_run */
+    struct slot_census *census; /* in arena; for cluster_run */
     /* For slots_check_stop: */
     request_handler *on_safe;
     struct why refusal;        /* why this node must not stop; err OK: no slot has given a reason */
@@ -368,13 +368,13 @@ static void reply_with_reports(struct request *req, const struct reports *report
 static void count_slot(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
     const struct slot_walk *walk = req->state;
-    summary_count_slot(walk->tally, slot, is_leader_view);
+    summary_count_slot(walk->census, slot, is_leader_view);
 }
 
 static void on_slots_counted(struct request *req)
 {
     const struct slot_walk *walk = req->state;
-    reports_collect(req, reply_with_reports, walk->tally);
+    reports_collect(req, reply_with_reports, walk->census);
 }
 
 /* GET /v1/cluster. Only if the parameter `reports` is set, it asks the leaders of the slots, and then all nodes. */
@@ -392,7 +392,7 @@ void cluster_run(struct request *req)
     }
 
     struct slot_walk *walk = new_walk(req);
-    walk->tally = arena_zero(&req->arena, sizeof(*walk->tally));
+    walk->census = arena_zero(&req->arena, sizeof(*walk->census));
     walk->on_slot = count_slot;
     walk->on_end = on_slots_counted;
     continue_walk(req);

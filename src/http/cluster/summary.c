@@ -6,34 +6,34 @@
 
 #include <inttypes.h>
 
-static void count_need(struct slot_tally *tally, node_id node)
+static void count_need(struct slot_census *census, node_id node)
 {
     uint32_t at = 0;
-    while (at < tally->needs_count && tally->needs[at].node != node)
+    while (at < census->needs_count && census->needs[at].node != node)
         at++;
-    if (at == ARRAY_LEN(tally->needs)) /* the ids come from other nodes */
+    if (at == ARRAY_LEN(census->needs)) /* the ids come from other nodes */
         return;
 
-    tally->needs[at].node = node;
-    tally->needs[at].slots++;
-    tally->needs_count = MAX(tally->needs_count, at + 1);
+    census->needs[at].node = node;
+    census->needs[at].slots++;
+    census->needs_count = MAX(census->needs_count, at + 1);
 }
 
-void summary_count_slot(struct slot_tally *tally, const struct node_slot *slot, bool is_leader_view)
+void summary_count_slot(struct slot_census *census, const struct node_slot *slot, bool is_leader_view)
 {
-    tally->total++;
+    census->total++;
     if (!is_leader_view) {
         bool has_leader = slot->leader != 0 || slot->in_handover;
-        tally->unseen += has_leader;
-        tally->leaderless += !has_leader;
+        census->unseen += has_leader;
+        census->leaderless += !has_leader;
         return;
     }
 
-    tally->refusing += slot->refuses_appends;
-    tally->under_replicated += slot->under_replicated;
+    census->refusing += slot->refuses_appends;
+    census->under_replicated += slot->under_replicated;
     for (uint32_t i = 0; slot->under_replicated && i < slot->replicas_count; i++)
         if (slot->replicas[i].is_needed && slot->replicas[i].state != NODE_DOWN)
-            count_need(tally, slot->replicas[i].node);
+            count_need(census, slot->replicas[i].node);
 }
 
 /* ---- nodes ------------------------------------------------------------------------------------ */
@@ -91,7 +91,7 @@ static const char *plural_s(uint32_t count)
 
 /* counts: the number of nodes in each condition. */
 static void add_node_clauses(struct buf *clauses, const struct reports *reports, const uint32_t *counts,
-                             const struct slot_tally *slots)
+                             const struct slot_census *slots)
 {
     static const char *const predicates[READY][2] = {[DOWN] = {"is down", "are down"},
                                                      [SILENT] = {"does not answer", "do not answer"},
@@ -141,7 +141,7 @@ static void add_alarm_clause(struct buf *clauses, const struct reports *reports,
 }
 
 /* Adds how many slots the failure of another node would stop, if any. */
-static void add_risk_clause(struct buf *clauses, const struct slot_tally *slots)
+static void add_risk_clause(struct buf *clauses, const struct slot_census *slots)
 {
     uint32_t most = 0, fewest = UINT32_MAX;
     for (uint32_t i = 0; i < slots->needs_count; i++) {
@@ -154,7 +154,7 @@ static void add_risk_clause(struct buf *clauses, const struct slot_tally *slots)
 }
 
 /* Adds a clause for each fault. Adds none if, and only if, all nodes, slots and alarms are as they should be. */
-static void add_faults(struct buf *clauses, const struct slot_tally *slots, const struct reports *reports)
+static void add_faults(struct buf *clauses, const struct slot_census *slots, const struct reports *reports)
 {
     uint32_t counts[CONDITIONS] = {0};
     for (uint32_t i = 0; i < reports->count; i++)
@@ -176,7 +176,7 @@ static void add_faults(struct buf *clauses, const struct slot_tally *slots, cons
 /* ---- the sentence ----------------------------------------------------------------------------- */
 
 /* Appends what clients notice. Returns whether all slots serve. */
-static bool append_service(struct buf *out, const struct slot_tally *slots)
+static bool append_service(struct buf *out, const struct slot_census *slots)
 {
     if (slots->leaderless == slots->total)
         buf_append_string(out, "Not serving: no slot has a leader.");
@@ -189,7 +189,7 @@ static bool append_service(struct buf *out, const struct slot_tally *slots)
     return slots->total > 0 && slots->leaderless + slots->refusing == 0;
 }
 
-json_t *summary_of_cluster(const struct slot_tally *slots, const struct reports *reports)
+json_t *summary_of_cluster(const struct slot_census *slots, const struct reports *reports)
 {
     struct buf text = BUF_INIT, clauses = BUF_INIT;
     bool is_serving = append_service(&text, slots);

@@ -8,7 +8,7 @@
 #include "http/cluster/reports.h"
 
 /* The number of slots in each condition. All zeros is the count of no slots. */
-struct slot_tally {
+struct slot_census {
     uint32_t total, leaderless;
     uint32_t unseen;           /* the slot has a leader, which has not answered */
     uint32_t refusing;         /* its leader refuses sends */
@@ -22,10 +22,10 @@ struct slot_tally {
 };
 
 /* Counts one slot. is_leader_view: `slot` is the view of its leader, and not only that of this node. */
-void summary_count_slot(struct slot_tally *tally, const struct node_slot *slot, bool is_leader_view);
+void summary_count_slot(struct slot_census *census, const struct node_slot *slot, bool is_leader_view);
 
 /* Returns {"serving", "healthy", "summary"}, the member `health` of GET /v1/cluster. The cluster is healthy only if
  * all nodes and all leaders have answered. The caller owns the result. */
-json_t *summary_of_cluster(const struct slot_tally *slots, const struct reports *reports);
+json_t *summary_of_cluster(const struct slot_census *slots, const struct reports *reports);
 
 #endif

@@ -356,7 +356,8 @@ function slotState(slot) {
 function drawHealth() {
   const { summary, healthy, serving } = state.cluster.health;
   if ($("health").textContent !== summary) $("health").textContent = summary; // a screen reader announces each change
-  $("health").className = healthy ? "ok" : serving ? "warn" : "bad";
+  const unhealthy = serving ? "warn" : "bad";
+  $("health").className = healthy ? "ok" : unhealthy;
   // hide the default id
   $("cluster-name").textContent = state.cluster.cluster_name === "lethe" ? "" : state.cluster.cluster_name;
   $("served").textContent = "Lethe " + state.cluster.version + ", served by node " + state.cluster.served_by + ".";
@@ -831,7 +832,8 @@ function drawDeletes() {
 const ERASURES_SHOWN = 10;
 
 function progressOfErasure(erasure) {
-  const nodes = erasure.waits_for.filter((one) => one.node), consumers = erasure.waits_for.filter((one) => one.consumer);
+  const nodes = erasure.waits_for.filter((one) => one.node);
+  const consumers = erasure.waits_for.filter((one) => one.consumer);
   return {
     applied: erasure.applied_everywhere,
     applying: "being applied",

@@ -13,6 +13,8 @@
  * it costs more than that read.
  *
  * All answers of a call must fit into one frame. One page or list always does (MSG_PAGE_MAX_BYTES). */
+#include <string.h>
+
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -16,7 +16,7 @@ struct picture {
     const char *summary;
 };
 
-static void count_slots(const char *text, struct slot_tally *tally)
+static void count_slots(const char *text, struct slot_census *census)
 {
     for (; *text != '\0'; text++) {
         char letter = *text;
@@ -26,7 +26,7 @@ static void count_slots(const char *text, struct slot_tally *tally)
         while (letter == '[' && *++text != ']')
             slot.replicas[slot.replicas_count++] =
                 (struct node_replica){.node = (node_id)(*text - '0'), .state = NODE_REPLICATE, .is_needed = true};
-        summary_count_slot(tally, &slot, /* is_leader_view */ strchr("LS", letter) == NULL);
+        summary_count_slot(census, &slot, /* is_leader_view */ strchr("LS", letter) == NULL);
     }
 }
 
@@ -47,9 +47,9 @@ static void check_summary(const struct picture *picture)
         nodes[i].report.alarms_count = strchr("GFP", letter) != NULL;
     }
 
-    struct slot_tally tally = {0};
-    count_slots(picture->slots, &tally);
-    json_t *health = summary_of_cluster(&tally, &reports);
+    struct slot_census census = {0};
+    count_slots(picture->slots, &census);
+    json_t *health = summary_of_cluster(&census, &reports);
     ck_assert_str_eq(jtree_get_text(health, "summary", ""), picture->summary);
     ck_assert_msg(jtree_get_bool(health, "serving", false) == picture->is_serving, "%s", picture->summary);
     ck_assert_msg(jtree_get_bool(health, "healthy", false) == picture->is_healthy, "%s", picture->summary);
