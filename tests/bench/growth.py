@@ -2,10 +2,11 @@
 """bench-growth: measures how performance depends on the number of messages, nodes, slots, channels and clients, and
 on the payload size. Writes tables and plots.
 
-    python3 -m tests.bench.growth [--only nodes,messages,slots,channels,clients,payload] [--quick] [--seconds N]
-                                  [--rounds N] [--output FILE]
+    python3 -m tests.bench.growth [--only nodes,clusters,messages,slots,channels,clients,payload] [--quick]
+                                  [--seconds N] [--rounds N] [--busy] [--output FILE]
 
 nodes     a chat on 3, 5 and 9 nodes: sends and pages for a CPU second of the busiest node, with and without hints
+clusters  a chat at fixed rates on nine nodes, and on three clusters of three: CPU time of all nodes
 messages  a chat of up to 50,000,000 on one node: CPU time, bytes and memory; from these, sizes up to 10,000,000,000
 slots     1, 16, 64, 256: writes of 64 clients; CPU time of an idle node
 channels  1,000, 100,000, 1,000,000: writes of 64 clients, and pages of 100 messages
@@ -19,6 +20,8 @@ run keep their stored results, so --only '' just writes the page. With --output,
 page. --quick uses smaller stores and shorter runs.
 """
 import argparse
+import concurrent.futures
+import contextlib
 import glob
 import json
 import math
@@ -30,11 +33,13 @@ import time
 
 from tests import lib
 
-from .nodes import Nodes, add_cost, latency, machine, sentences
+from .chat import PAGE
+from .nodes import Nodes, add_cost, cost_of, latency, machine, sentences
 
 MEMORY_MIB = 512  # storage.memory_bytes in the parts with a chat
 CLIENTS_FOR_EACH_NODE = 128
 ROOMS = ("--channels", 1024, "--uniform")  # of the part `nodes`
+ROOMS_OF_NODE = 200  # of the part `clusters`
 
 
 def human(number):
@@ -176,6 +181,56 @@ def nodes(run):
             yield count, row
 
 
+def rooms_of(cluster):
+    return "--channels", ROOMS_OF_NODE * len(cluster.nodes), "--uniform"
+
+
+def costs_at_rate(clusters, rate, seconds, *flags):
+    """Gives all clusters the same rate for each node, at the same time. Returns the CPU time of each, in seconds."""
+
+    def cost(cluster):
+        own_rate, before = rate * len(cluster.nodes), cost_of(cluster.pids())["cpu_s"]
+        got = cluster.chat(
+            *rooms_of(cluster), *flags, "-c", 16 * len(cluster.nodes), "-r", own_rate, "-n", own_rate * seconds
+        )
+        lib.equal(got["requests"], own_rate * seconds, "successful requests")
+        return cost_of(cluster.pids())["cpu_s"] - before
+
+    with concurrent.futures.ThreadPoolExecutor(len(clusters)) as pool:
+        return list(pool.map(cost, clusters))
+
+
+def clusters(run):
+    """Yields what a request costs nine nodes, and three clusters of three. The rates are fixed, because clients that
+    wait for each reply would give the two different bursts (CLUSTERS_TEXT)."""
+    with contextlib.ExitStack() as stack:
+        every = [
+            stack.enter_context(
+                Nodes(f"--storage-memory-bytes={MEMORY_MIB}MiB", f"--cluster-slot-count={64 * count // 3}", count=count)
+            )
+            for count in (9, 3, 3, 3)
+        ]
+        for cluster in every:
+            cluster.wait_spread()
+            cluster.chat(
+                *rooms_of(cluster), "-c", 4, "-b", 1000, "-n", PAGE * ROOMS_OF_NODE * len(cluster.nodes) // 1000
+            )
+            settle(cluster)
+
+        for rate in (100, 300):
+            row = {}
+            for kind, flags in (
+                ("send", ["--prefix", f"{rate}-"]),
+                ("page", ["--mix", "recent=100", "--stored", 1]),
+            ):
+                nine_s, *threes_s = costs_at_rate(every, rate, run.seconds, *flags)
+                requests = 9 * rate * run.seconds
+                row[f"{kind}_nine_us"] = 1e6 * nine_s / requests
+                row[f"{kind}_threes_us"] = 1e6 * sum(threes_s) / requests
+                row[f"{kind}_ratio"] = nine_s / sum(threes_s)
+            yield rate, row
+
+
 def clients(run):
     with Nodes() as cluster:
         for count in (1, 4, 16, 64, 256, 1024):
@@ -192,6 +247,7 @@ def payload(run):
 
 PARTS = {  # function, title, name of x, key and name of y
     "nodes": (nodes, "What do more nodes give?", "nodes", None, "capacity, relative to three nodes"),
+    "clusters": (clusters, "Nine nodes, or three clusters of three?", "requests per second for each node", None, None),
     "messages": (messages, "Messages: a chat on one node", "messages", "cpu_us", "CPU time for a message, µs"),
     "slots": (slots, "Slots: sends of 64 clients in 256 channels", "slots", "per_s", "sends per second"),
     "channels": (
@@ -250,6 +306,12 @@ NAMES = {
     "page_leader_us": "CPU µs per page via the leader",
     "send_any_us": "CPU µs per send via any node",
     "page_any_us": "CPU µs per page via any node",
+    "send_nine_us": "CPU µs per send, nine nodes",
+    "send_threes_us": "CPU µs per send, three clusters",
+    "send_ratio": "ratio for sends",
+    "page_nine_us": "CPU µs per page, nine nodes",
+    "page_threes_us": "CPU µs per page, three clusters",
+    "page_ratio": "ratio for pages",
 }
 CAPACITIES = ("send_leader", "page_leader", "send_any", "page_any")
 LINE_STYLES = (("#1769aa", "none"), ("#c2571a", "none"), ("#1769aa", "6 4"), ("#c2571a", "6 4"))  # colour, dashes
@@ -425,11 +487,24 @@ Do not expect three times the capacity from three times the nodes, for two reaso
 
 - 64 slots do not divide evenly. The busiest of three nodes leads 22, and the busiest of nine leads 8. So its share of
   the work falls only by a factor of 2.75.
-- A node that talks to eight others sends more packets, and smaller ones, than a node that talks to two.
+- A node that forwards requests to eight others sends more packets, and smaller ones, than a node that forwards to two.
+
+The test also understates nine nodes. One generator feeds them all, so each gets fewer requests at a time than each of
+three nodes does, and wakes up more often for the same work.
 
 **For more than eight nodes, [choose more than 64 slots](#choosing-clusterslot_count)** when you create the cluster.
 That spreads the work more evenly. A cluster can have up to 64 nodes, but no more than nine were measured.
+"""
+CLUSTERS_TEXT = """\
+A cluster that is founded on nine nodes places its slots on three groups of three nodes. If clients ask the leaders, it
+should cost what three separate clusters cost. This test runs both at the same time. Each node has the same number of
+replicas and rooms, and gets the same fixed rate. The table shows the CPU time of all nine nodes, divided by the number
+of requests. It includes what idle nodes need, so a request is cheaper at a higher rate.
 
+To compare two clusters, give them the same rate. A generator whose clients wait for each reply sends its requests in
+bursts. It divides a burst among all nodes that it talks to, and smaller bursts need more CPU time for each request.
+"""
+OTHERS_TEXT = """\
 ## The other measurements
 
 Each of the following tests varies one thing: the number of messages, slots, channels or clients, or the size of a
@@ -460,23 +535,28 @@ def settings_lines(report):
     return ["## How the tests ran", "", "| test | length | machine |", "|---|---|---|", *rows, "", SETTINGS_TEXT]
 
 
+def table_of(part, x_name, keys):
+    lines = [f"| {x_name} | " + " | ".join(NAMES[key] for key in keys) + " |", "|--:" * (len(keys) + 1) + "|"]
+    for x, row in part["rows"]:
+        lines.append(f"| {x} | {' | '.join(with_spread(row, part['spread'][str(x)], key) for key in keys)} |")
+    return "\n".join(lines)
+
+
+def clusters_lines(part):
+    _, title, x_name, _, _ = PARTS["clusters"]
+    return [f"## {title}", "", CLUSTERS_TEXT, table_of(part, x_name, list(part["rows"][0][1])), ""]
+
+
 def nodes_lines(part, images):
     """The beginning of the page."""
     _, title, x_name, _, y_name = PARTS["nodes"]
     plot(os.path.join(images, "growth-nodes.svg"), part["rows"], title, x_name, CAPACITIES, y_name)
 
-    def table(keys):
-        lines = ["| nodes | " + " | ".join(NAMES[key] for key in keys) + " |", "|--:" * (len(keys) + 1) + "|"]
-        for count, row in part["rows"]:
-            cells = [with_spread(row, part["spread"][str(count)], key) for key in keys]
-            lines.append(f"| {count} | {' | '.join(cells)} |")
-        return "\n".join(lines)
-
     text = NODES_TEXT.format(
         **part["rows"][-1][1],
         clients=CLIENTS_FOR_EACH_NODE,
-        capacities=table(CAPACITIES),
-        costs=table([f"{key}_us" for key in CAPACITIES]),
+        capacities=table_of(part, x_name, CAPACITIES),
+        costs=table_of(part, x_name, [f"{key}_us" for key in CAPACITIES]),
     )
     return text.split("\n")
 
@@ -507,7 +587,9 @@ def write_page(path, report):
     images = os.path.join(os.path.dirname(path), "images")
     os.makedirs(images, exist_ok=True)
     lines = nodes_lines(report["nodes"], images) if "nodes" in report else ["# Growth", ""]
-    for name in list(PARTS)[1:]:
+    lines += clusters_lines(report["clusters"]) if "clusters" in report else []
+    lines.append(OTHERS_TEXT)
+    for name in list(PARTS)[2:]:
         if name == "slots" and "messages" in report:
             lines += sizing_lines(report["messages"]["rows"][-1][1]["table_bytes"])
         if name in report:
@@ -524,6 +606,7 @@ def main():
     parser.add_argument("--seconds", type=int)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--output")
+    parser.add_argument("--busy", action="store_true", help="other programs run on the machine")
     options = parser.parse_args()
     options.seconds = options.seconds or (3 if options.quick else 8)
     if options.output:
@@ -553,7 +636,7 @@ def main():
                 + "  ".join(f"{NAMES[k]} {with_spread(row, spread[str(x)], k)}" for k in row)
             )
         results[name] = {
-            "machine": machine(),
+            "machine": machine() + "; other programs ran" * options.busy,
             "seconds": options.seconds,
             "rounds": options.rounds,
             "quick": options.quick,
