@@ -29,6 +29,7 @@ with another --output keeps both beside it, such as trial.json for trial.md, and
     chat              frequent and rare erasures in a real chat, with expiries, deletes and edits
     routine           a routine purge in that chat, for its bytes
     routine-erasures  a routine purge beside erasures, for the time until their certificates
+    long-run          what an erasure adds to a long run of sends, in the smallest store
     blocked           plain and messages in the smallest store, without and with --blocked users
     bulk              a bulk load in the smallest store, without and after erasures
     postgresql        the erasure of a message in PostgreSQL

@@ -32,6 +32,13 @@ def mb_of_erasure(run, name):
     return extra_mb(run, name) / run[name]["erasures"]
 
 
+def long_run_rows(result):
+    """For each frequency of erasures: the messages between two, the MB that one writes, and the MB that it adds to the
+    long run without erasures."""
+    mb_of_message = result["without"]["mb"] / result["without"]["messages"]
+    return [(run["messages"], run["erasure_mb"], run["mb"] - mb_of_message * run["messages"]) for run in result["with"]]
+
+
 def routine_ratio(run):
     """The bytes that the routine purges write within one erasure.deadline, relative to the size of the tables."""
     return PURGES_IN_DEADLINE * extra_mb(run, "routine") / (1000 * run["routine"]["before"]["gb"])
@@ -230,6 +237,13 @@ def result_lines(report):
             f" {mb_of_erasure(run, 'chat_rare'):,.0f} MB.\n"
             "  It writes more because each erasure must first merge all new data into the existing files."
         )
+    if "long-run" in report:
+        messages, _, added = long_run_rows(report["long-run"])[0]
+        items.append(
+            "- Counted against [a long run](#what-an-erasure-adds) without erasures, one erasure in every"
+            f" {messages:,} sends adds {added:,.0f} MB.\n"
+            f"  That test has a store of {report['long-run']['gb']:.1f} GB, and only sends."
+        )
     if "routine" in run:
         items.append(
             "- After ordinary deletes and expiry, routine purges remove the bytes later. They run every 17 hours\n"
@@ -259,7 +273,8 @@ second, in {ROOMS:,} rooms. Meanwhile, the benchmark erases either single messag
 
 In the tables:
 
-- *MB written* counts only the extra writes, compared with the same workload without erasures and purges.
+- *MB written* leaves out the logs of the sends. It includes merging that the node would otherwise do later.
+  [What an erasure adds](#what-an-erasure-adds) is counted against a long run.
 - The factor in parentheses after a p99 compares it with the same workload without erasures and purges.
 - The *load average* shows how busy [the machine](#how-the-benchmarks-ran) was. Where it is far above the
   number of cores, the machine was overloaded: trust the bytes more than the times.
@@ -267,6 +282,27 @@ In the tables:
 ABOUT_BLOCKED = """\
 Lethe keeps the name of each user whom an erasure has blocked. This table compares erasures with and without many such
 names. It comes from a separate run of the simple chat."""
+
+
+def long_run_lines(result):
+    without = result["without"]
+    return [
+        "### What an erasure adds",
+        "",
+        "An erasure merges new data into the existing files, which the node would otherwise do later. It also changes",
+        "what later merges cost. So this test counts all writes, against a long run without erasures.",
+        "",
+        f"Two copies of a store of {result['gb']:.1f} GB get the same {without['parts'] * without['messages']:,}"
+        " messages in batches.",
+        f"The copy without erasures writes {1e6 * without['mb'] / without['messages']:,.0f} bytes for each message. The"
+        " other erases users at equal intervals,",
+        "first rarely and then frequently. Merges are few and large, so the last column is a rough figure.",
+        "",
+        "| messages between two erasures | MB written during an erasure | MB that an erasure adds |",
+        "|--:|--:|--:|",
+        *(f"| {' | '.join(f'{value:,.0f}' for value in row)} |" for row in long_run_rows(result)),
+        "",
+    ]
 
 
 def blocked_lines(result):
@@ -312,7 +348,7 @@ def postgresql_lines(result):
 
 def page_lines(report):
     lines = ["## Erasures during sends", "", INTRODUCTION, *tables(report)]
-    for name, lines_of in (("blocked", blocked_lines), ("bulk", bulk_lines), ("postgresql", postgresql_lines)):
+    for name, lines_of in zip(COMPARISONS, (long_run_lines, blocked_lines, bulk_lines, postgresql_lines)):
         if name in report:
             lines += lines_of(report[name])
     return lines

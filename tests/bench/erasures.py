@@ -45,12 +45,13 @@ from .nodes import cost_of, latency, sentences
 RATE, PERIOD_S = 1000, 5  # sends in a second; time between two erasures
 CHANGE_RATE = RATE // 100  # deletes in a second, and as many edits
 RECENT_S = 5  # the age of a recent message when its sender deletes or edits it
+LONG_RUN_MESSAGES_OF_GB, RARE_ERASURES = 1500000, 4  # the long run fills level 0 several times
 USUAL_DEADLINE = "24h"
 ROUTINE_BEGINS, ROUTINE_ENDS = ("a routine purge begins", "kind=routine")  # words in the log of the node
 
 # What --parts can select. The first ones are measured in a store of each size, the others once.
 PARTS_OF_RUN = ("plain", "messages", "chat", "routine", "routine-erasures")
-COMPARISONS = ("blocked", "bulk", "postgresql")
+COMPARISONS = ("long-run", "blocked", "bulk", "postgresql")
 
 
 def usage(pids):
@@ -355,6 +356,44 @@ def run_in(saved, parts, count):
 
 
 # ---- comparisons -----------------------------------------------------------------------------------
+def send_in_parts(run, messages, parts, erases):
+    """Sends the messages in batches, and may erase a user after each equal part. Returns the messages of a part, the
+    MB that the node writes for each part, and the MB of an erasure itself."""
+    store, requests = run.store, max(1, messages // parts // BATCH)
+    before, totals_mb, erasures_mb = usage(store.pids()), [0], 0
+    for _ in range(parts):
+        store.chat("-b", BATCH, "-c", min(4, requests), "-n", requests, "--stored", store.stored)
+        store.stored += requests * BATCH
+        store.settle_tables()
+        if erases:
+            before_erasure = usage(store.pids())
+            run.erase_user()
+            store.settle_tables()
+            erasures_mb += used_since(before_erasure, store.pids())["mb"]
+        totals_mb.append(used_since(before, store.pids())["mb"])
+
+    # Merges are few and large. One just before the end would change the last total much, but hardly the slope.
+    part_mb = statistics.linear_regression(range(parts + 1), totals_mb).slope
+    figures = {"parts": parts, "messages": requests * BATCH, "mb": part_mb, "erasure_mb": erasures_mb / parts}
+    show("long run", {**figures, "totals_mb": totals_mb})
+    return figures
+
+
+def compare_long_runs(saved, gigabytes, count):
+    """Two copies of a store get the same messages: one without erasures, one with rare and then frequent ones."""
+    messages = round(gigabytes * LONG_RUN_MESSAGES_OF_GB)
+    with Store(saved) as store:
+        result = {"gb": store.table_bytes() / GB}
+        result["without"] = send_in_parts(Run(store, count), messages, 3 * count, erases=False)
+    with Store(saved) as store:
+        run = Run(store, count)
+        result["with"] = [
+            send_in_parts(run, messages, RARE_ERASURES, erases=True),
+            send_in_parts(run, count * RATE * PERIOD_S, count, erases=True),
+        ]
+    return result
+
+
 def compare_blocks(saved, blocked, count):
     """The plain workload without blocked users, and with them."""
     stores = {0: saved, blocked: with_blocks(saved, blocked)}
@@ -434,6 +473,8 @@ def measure(parts, sizes, blocked, count, folder):
         for saved in stores:
             yield os.path.basename(saved), run_in(saved, parts, count)
 
+    if "long-run" in parts:
+        yield "long-run", compare_long_runs(stores[0], sizes[0], count)
     if "blocked" in parts:
         yield "blocked", compare_blocks(stores[0], blocked, count)
     if "bulk" in parts:
