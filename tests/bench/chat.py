@@ -17,7 +17,7 @@ import time
 from tests import lib
 
 from . import chart
-from .nodes import Nodes, add_cost, bytes_in, latency, machine, sentences, wait_quiet
+from .nodes import Nodes, add_cost, bytes_in, evict_from_cache, latency, load_into_cache, machine, sentences, wait_quiet
 
 FILES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "postgresql")
 MEMORY = "1GiB"  # as in postgresql.conf
@@ -25,6 +25,7 @@ BATCH, STEP, CLIENTS, MEASURED = 1000, 1000000, 32, 10000
 ROOMS, PAGE = 200000, 50  # as in load/chat.h
 SHORT_RANGE, LONG_RANGE, LONG_CLIENTS = 100, 10000, 8
 WARM_UP = {"send": 0.5, "recent": 2, "page": 2, "delete": 0.5}  # requests before the first round, relative to a round
+COLD_SHARE = 0.2  # requests of a cold round, relative to a warm one; with more, the data would not stay cold
 KINDS = {
     "send": "single send",
     "batch": "message in a batch",
@@ -36,6 +37,7 @@ KINDS = {
     "long": f"delete of a range of {LONG_RANGE:,}",
     "across": "page across such a deleted range",
 }
+COLD_KINDS = {f"cold_{op}": KINDS[op] for op in WARM_UP}
 
 # Requests for the load generators. op: send, recent, page or delete. stored: the messages that the rooms have got.
 # long_rooms: the number of long rooms, if the requests are for these. ranges: a file for `lethe-bench --ranges`.
@@ -54,6 +56,17 @@ class Lethe(contextlib.ExitStack):
     def start(self, count):
         self.nodes = self.enter_context(Nodes(f"--storage-memory-bytes={MEMORY}", count=count))
         self.pids = self.nodes.pids()
+
+    def restart(self):
+        for node in self.nodes.nodes:
+            node.terminate()
+        for node in self.nodes.nodes:
+            lib.equal(node.wait_end(600), 0, "the exit code of lethed")
+        self.nodes.start().wait_spread()
+        self.pids = self.nodes.pids()
+
+    def data_files(self):
+        return [path for node in self.nodes.nodes for path in glob.glob(f"{node.data_dir}/db/*.sst")]
 
     def run(self, load):
         flags = ["--mix", f"{'append' if load.op == 'send' else load.op}=100", "-c", load.clients, "-n", load.requests]
@@ -90,6 +103,7 @@ class Lethe(contextlib.ExitStack):
         lib.check(not is_purged(), "no delete is pending, so no routine purge can begin")
         self.nodes.set_deadline("1s")
         lib.wait_until(is_purged, 3600, "the routine purge ends", pause=0.5)
+        self.nodes.set_deadline("24h")
 
     def disk_bytes(self):
         return self.nodes.disk_bytes()
@@ -103,7 +117,8 @@ class Postgresql(contextlib.ExitStack):
     def start(self, count, texts=None):
         """texts: a file with the sentences of the messages; None: those of the chat."""
         self.folder = self.enter_context(tempfile.TemporaryDirectory(prefix="bench-postgresql-"))
-        self.as_user, self.pids, self.port = [], [], lib.free_port(count)
+        self.as_user, self.servers, self.port = [], {}, lib.free_port(count)
+        self.texts = texts or sentences()
         if os.getuid() == 0:  # the server refuses to run as root
             user = pwd.getpwuid(65534)  # the account without privileges
             os.chown(self.folder, user.pw_uid, user.pw_gid)
@@ -135,18 +150,38 @@ class Postgresql(contextlib.ExitStack):
         if count > 1:
             self.sql(f"ALTER SYSTEM SET synchronous_standby_names = 'ANY {count // 2} (*)'")
             self.sql("SELECT pg_reload_conf()")
-            lib.retry(
-                lambda: self.sql("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'")
-                == str(count - 1),
-                120,
-                "the standbys are synchronous",
-            )
+        self.connect()
+
+    @property
+    def pids(self):
+        return [process.pid for process in self.servers.values()]
+
+    def restart(self):
+        self.pool.communicate()
+        for process in self.servers.values():
+            process.send_signal(signal.SIGINT)  # with a last checkpoint
+            lib.equal(process.wait(600), 0, "the exit code of postgres")
+        for number in list(self.servers):
+            self.serve(number)
+        self.connect()
+
+    def data_files(self):
+        return glob.glob(f"{self.folder}/*/base/*/*")
+
+    def connect(self):
+        lib.retry(
+            lambda: self.sql("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'")
+            == str(len(self.servers) - 1),
+            120,
+            "the standbys are synchronous",
+        )
+
         # All runs share their connections, as a pool would: a new one costs PostgreSQL as much as hundreds of requests.
         words = [
             os.path.join(lib.BIN, "peer-bench"),
             self.name,
             str(self.port),
-            f"sentences={(texts or sentences()).name}",
+            f"sentences={self.texts.name}",
             f"statements={FILES}/statements.sql",
             "-",
         ]
@@ -170,7 +205,7 @@ class Postgresql(contextlib.ExitStack):
         words = self.words("postgres", "-D", number, "-p", self.port + number)
         process = self.enter_context(lib.background(words, f"{self.folder}/log{number}", self.folder))
         self.callback(process.send_signal, signal.SIGQUIT)  # without a last checkpoint
-        self.pids.append(process.pid)
+        self.servers[number] = process
         lib.retry(lambda: self.sql("SELECT 1", number), 120, "PostgreSQL is ready")
 
     def run(self, load):
@@ -266,7 +301,7 @@ def ranges_in(lengths, size, gap):
 
 
 class Game:
-    """The chat on one system: fill(), then round() for each round, and end()."""
+    """The chat on one system."""
 
     def __init__(self, system, size, rounds):
         self.system, self.size, self.rounds = system, size, rounds
@@ -274,8 +309,9 @@ class Game:
         self.long_rooms = max(1, size // 100000)  # each has one long range for each round
         self.ranges = {}  # by kind: the ranges of all rounds
 
-    def cost(self, load):
+    def cost(self, load, prepare_files=load_into_cache):
         total = {}
+        prepare_files(self.system.data_files())
         got = add_cost(total, self.system.pids, lambda: self.system.run(load), self.system.settle)
         return {**per(load.requests, total), "per_second": load.requests / got.pop("seconds"), **got}
 
@@ -326,21 +362,29 @@ class Game:
             file.flush()
             return self.cost(Load(op, min(clients, requests), requests, long_rooms=long_rooms, ranges=file.name))
 
-    def round(self, number):
-        """Returns the figures of each kind of request."""
-        rows = {}
+    def warm_round(self, number):
+        """Yields each kind of request with its figures."""
         for op, share in WARM_UP.items():
             if number == 0:
                 self.cost(self.random_requests(op, round(share * self.measured)))
-            rows[op] = self.cost(self.random_requests(op, self.measured))
+            yield op, self.cost(self.random_requests(op, self.measured))
 
         clear, short, long = (ranges[slice(number, None, self.rounds)] for ranges in self.ranges.values())
-        rows["clear"] = self.cost_of_list("delete", clear, CLIENTS, len(clear))
-        rows["short"] = self.cost_of_list("delete", short, CLIENTS, len(short))
-        rows["long"] = self.cost_of_list("delete", long, LONG_CLIENTS, len(long), self.long_rooms)
+        yield "clear", self.cost_of_list("delete", clear, CLIENTS, len(clear))
+        yield "short", self.cost_of_list("delete", short, CLIENTS, len(short))
+        yield "long", self.cost_of_list("delete", long, LONG_CLIENTS, len(long), self.long_rooms)
         pages = [(room, start - PAGE // 2, end + PAGE // 2) for room, start, end in long]
-        rows["across"] = self.cost_of_list("page", pages, CLIENTS, self.measured // 2, self.long_rooms)
-        return rows
+        yield "across", self.cost_of_list("page", pages, CLIENTS, self.measured // 2, self.long_rooms)
+
+    def cold_round(self):
+        """Like warm_round, but after a restart, and without the data files in the kernel's cache."""
+        self.system.restart()
+        for op in WARM_UP:  # opens the connections, and lets each plan its statements
+            self.system.run(self.random_requests(op, 3 * CLIENTS))
+        self.system.settle()
+
+        for kind, op in zip(COLD_KINDS, WARM_UP):
+            yield kind, self.cost(self.random_requests(op, round(COLD_SHARE * self.measured)), evict_from_cache)
 
     def check_deleted(self):
         """Checks in a sample of the rooms that the ranges are gone. Returns how many seqs all ranges have."""
@@ -355,29 +399,34 @@ class Game:
             total += sum(deleted.values())
         return total
 
-    def end(self):
+    def clean_up(self):
         """Returns the figures of the purge or the vacuum."""
         total = {"range_messages": self.check_deleted()}
         self.system.before_cleanup()
         self.system.settle()
+        load_into_cache(self.system.data_files())
         began = time.monotonic()
         add_cost(total, self.system.pids, self.system.clean_up, self.system.settle)
-        return {**total, "seconds": time.monotonic() - began, "written_mb": total["written_bytes"] / 1e6}
+        return {**total, "seconds": time.monotonic() - began}
+
+    def play(self):
+        """Yields each kind of work with its figures: once for each round, but the fill and the cleanup only once."""
+        yield "batch", self.fill()
+        for number in range(self.rounds):
+            yield from self.warm_round(number)
+        yield "cleanup", self.clean_up()
+        for _ in range(self.rounds):
+            yield from self.cold_round()
 
 
-def play(system, size, rounds):
-    """Returns for each kind of work a list with its figures in each round. The fill and the cleanup run once."""
-    game, figures = Game(system, size, rounds), collections.defaultdict(list)
-
-    def add(rows):
-        print(f"{time.strftime('%X')} {system.name}: {json.dumps(rows)}", flush=True)
-        for kind, row in rows.items():
-            figures[kind].append(row)
-
-    add({"batch": game.fill()})
-    for number in range(rounds):
-        add(game.round(number))
-    add({"cleanup": game.end()})
+def play_in_turn(systems, size, rounds):
+    """Returns the lists of figures by system and kind of work. The systems take turns after each measurement, so that a
+    change in the speed of the machine affects both."""
+    figures = {system.name: collections.defaultdict(list) for system in systems}
+    for results in zip(*(Game(system, size, rounds).play() for system in systems)):
+        for system, (kind, row) in zip(systems, results):
+            print(f"{time.strftime('%X')} {system.name}, {kind}: {json.dumps(row)}", flush=True)
+            figures[system.name][kind].append(row)
     return figures
 
 
@@ -385,10 +434,11 @@ def measure(names, counts, sizes, rounds):
     """Returns the report, with a run for each number of nodes and each size. sizes: in messages"""
     runs = [{"nodes": count, "messages": size} for count in counts for size in sizes]
     for run in runs:
-        for kind in (kind for kind in (Postgresql, Lethe) if kind.name in names):
-            with kind() as system:
+        with contextlib.ExitStack() as stack:
+            systems = [stack.enter_context(kind()) for kind in (Postgresql, Lethe) if kind.name in names]
+            for system in systems:
                 system.start(run["nodes"])
-                run[kind.name] = play(system, run["messages"], rounds)
+            run.update(play_in_turn(systems, run["messages"], rounds))
     return {"machine": machine(), "rounds": rounds, "runs": runs}
 
 
@@ -404,7 +454,9 @@ def with_spread(values):
 
 
 def values_of(run, name, kind, key):
-    return [row[key] for row in run.get(name, {}).get(kind, [])]
+    rows = run.get(name, {}).get(kind, [])
+    # The kernel's count of written bytes can take a small change for a whole large page. This is what write() got.
+    return [row["passed_bytes"] / 1e6 if key == "passed_mb" else row[key] for row in rows]
 
 
 def ratio(run, kind, key):
@@ -438,13 +490,14 @@ def run_text(run):
 def tables(run):
     sizes = [
         ("batch", "written_bytes", "bytes written for a message in a batch"),
-        ("delete", "read_bytes", "bytes read from the disk for a delete of one message"),
+        ("delete", "read_bytes", "bytes read from the disk for a delete of one message, warm"),
+        ("cold_delete", "read_bytes", "the same, cold"),
         ("batch", "table_bytes", "bytes that a message takes on one node, with indexes"),
         ("batch", "log_mib", "write-ahead and replication logs of one node, MiB"),
     ]
     cleanup = [
         ("cleanup", "cpu_s", "CPU time, seconds"),
-        ("cleanup", "written_mb", "MB written"),
+        ("cleanup", "passed_mb", "MB written"),
         ("cleanup", "seconds", "duration, seconds"),
     ]
     deleted = max(
@@ -453,8 +506,12 @@ def tables(run):
     return [
         "",
         f"**{run_text(run)}.** The deletes of rooms and ranges cover {deleted:,} messages in all.",
-        *table(run, "per second", [(kind, "per_second", title) for kind, title in KINDS.items()]),
-        *table(run, "CPU time, µs", [(kind, "cpu_us", title) for kind, title in KINDS.items()]),
+        *(
+            line
+            for data, kinds in (("warm data", KINDS), ("cold data", COLD_KINDS))
+            for key, unit in (("per_second", "per second"), ("cpu_us", "CPU time, µs"))
+            for line in table(run, f"{data}: {unit}", [(kind, key, title) for kind, title in kinds.items()])
+        ),
         *table(run, "disk", sizes),
         *table(run, "the later purge or vacuum", cleanup),
     ]
@@ -465,11 +522,18 @@ def chart_groups(report):
     run = report["runs"][-1]
     if "lethe" not in run or "postgresql" not in run:
         return []
-    rows = [(title, ratio(run, kind, "per_second"), ratio(run, kind, "cpu_us")) for kind, title in KINDS.items()]
-    rows.append(
+    warm, cold = (
+        [(title, ratio(run, kind, "per_second"), ratio(run, kind, "cpu_us")) for kind, title in kinds.items()]
+        for kinds in (KINDS, COLD_KINDS)
+    )
+    warm.append(
         ("the later purge, against VACUUM", 1 / ratio(run, "cleanup", "seconds"), ratio(run, "cleanup", "cpu_s"))
     )
-    return [(f"PostgreSQL: a chat, {run_text(run)}", rows)]
+    busy = "" if report["is_quiet"] else ", on a busy machine"
+    return [
+        (f"PostgreSQL, warm data: a chat in memory, {run_text(run)}{busy}", warm),
+        (f"PostgreSQL, cold data: the same chat from the disk, after a restart{busy}", cold),
+    ]
 
 
 METHOD = f"""\
@@ -477,15 +541,19 @@ Both systems get the same messages, those of the load generator `lethe-bench cha
 writers each. Some rooms are busy: a thousandth of them gets a tenth of the messages. A message has about 70 bytes of
 text, and an id of 32 hex digits by which a retry is recognized. Both systems keep a record of each delete.
 
-The benchmark has three steps:
+The benchmark has four steps. The two systems take turns after each measurement.
 
 1. Four clients fill the store with batches of 1,000 messages over all rooms. Before that, a few additional rooms get
    the messages for the ranges of 10,000. The size of the store does not include these.
-2. In each round, {CLIENTS} clients make up to {MEASURED:,} requests of each kind, and {LONG_CLIENTS} clients delete the
-   ranges of 10,000. The ranges of 100 are spread over the busy rooms. A page has up to 50 messages. Each measurement
-   begins when the system has finished its background work.
+2. In each round with **warm data**, {CLIENTS} clients make up to {MEASURED:,} requests of each kind, and {LONG_CLIENTS}
+   clients delete the ranges of 10,000. The ranges of 100 are spread over the busy rooms. A page has up to 50 messages.
+   Before each measurement, the system finishes its background work, and its data files are read into the kernel's
+   cache.
 3. Lethe runs one routine purge, and PostgreSQL one `VACUUM` with a checkpoint. They do not achieve the same: after the
    purge no file has the deleted text, but [after `VACUUM` some do](#an-erasure-in-postgresql).
+4. Each round with **cold data** begins with a restart of all nodes, which empties their own caches. A few requests
+   open the connections. Then the clients make up to {COLD_SHARE * MEASURED:,.0f} requests of each kind. Before each
+   measurement, the data files are evicted from the kernel's cache.
 
 PostgreSQL gets prepared statements over persistent connections, with one round trip for each request. Its schema,
 statements and settings are in `tests/bench/postgresql`. With three nodes, it has two standbys, of which one must have
@@ -498,14 +566,18 @@ messages in step 2, and PostgreSQL's page across a deleted range passes dead ind
 PostgreSQL owes for steps 1 and 2 is not counted.
 
 Every node of Lethe reads the messages at the edges of a delete, for its digest of the data. Only the leader has served
-pages before, so the other nodes usually load and decompress a block. The benchmark does not keep files in the kernel's
-cache. If the machine evicts idle pages, as some virtual machines do, that block comes from the disk. The table "disk"
-shows how much was read.
+pages before, so the other nodes usually load and decompress a block. A restart includes a checkpoint in PostgreSQL, so
+in step 4 it logs a whole page for the first change of that page.
+"""
+ABOUT_BUSY = """\
+**Other programs ran on the machine.** The rates therefore vary widely, so compare the CPU times. An idle machine can
+give other ratios for those too.
 """
 
 
 def page_lines(report):
     lines = ["## A chat, compared with PostgreSQL", "", METHOD]
+    lines += [] if report["is_quiet"] else [ABOUT_BUSY]
     if report["rounds"] == 1:
         lines.append("Each figure was measured once.")
     else:

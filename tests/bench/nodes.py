@@ -196,6 +196,27 @@ def bytes_in(folder, suffix=""):
     return total
 
 
+def open_each(paths):
+    """Yields a descriptor for each of the files that still exists."""
+    for path in paths:
+        with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
+            yield file.fileno()
+
+
+def load_into_cache(paths):
+    """Reads files into the kernel's cache. Some virtual machines evict idle pages although they have free memory."""
+    with open(os.devnull, "wb") as nowhere:
+        for descriptor in open_each(paths):
+            while os.sendfile(nowhere.fileno(), descriptor, None, 2**30):
+                pass
+
+
+def evict_from_cache(paths):
+    for descriptor in open_each(paths):
+        os.fdatasync(descriptor)  # dirty pages would stay
+        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def resident_mib(pid):
     with open(f"/proc/{pid}/statm", encoding="ascii") as file:
         return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20

@@ -323,6 +323,7 @@ static bool run_lines(struct bench *bench, struct peer *peers, uint64_t seconds,
         check_flags(bench);
         if (bench->window != first.window || bench->size != first.size || bench->limit < bench->clients * bench->window)
             fail("a line cannot change window and size, and needs a count that keeps all clients busy");
+        bench->random += bench->first_key; /* a later process must not choose the same messages again */
         if (!run(bench, peers, seconds, warmup))
             return false;
     }
