@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes that meet a full disk. The linker lets these tests choose the errors of RocksDB. */
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
