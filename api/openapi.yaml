@@ -326,7 +326,7 @@ paths:
           $ref: '#/components/responses/Error'
     delete:
       operationId: deleteMessageRange
-      x-errors: [bad_range, end_beyond_last, seq_mismatch, held]
+      x-errors: [bad_range, end_beyond_last, seq_mismatch, channel_empty, held]
       x-example:
         query: start_seq=10&end_seq=20
       tags:
@@ -585,7 +585,7 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/deletes:
     post:
       operationId: deleteMessages
-      x-errors: [bad_range, end_beyond_last, seq_mismatch, held]
+      x-errors: [bad_range, end_beyond_last, seq_mismatch, channel_empty, held]
       tags:
       - deletes
       summary: Deletes messages. The body selects them by range, ranges, seqs, keep or before.
@@ -3029,14 +3029,10 @@ paths:
                   format: int64
                   description: number of messages; 0 or absent means 100, and values above 10000 mean 10000
                 stream_v2:
-                  type: integer
-                  description: asks for the content of streams too, of which Lethe has none
+                  description: asks for the content of streams too, of which Lethe has none; any value is ignored
                 include_event_meta:
-                  type: integer
                   description: like `stream_v2`
                 event_summary_mode:
-                  type: string
-                  minLength: 0
                   description: like `stream_v2`
                 pull_mode:
                   type: integer
@@ -5534,9 +5530,20 @@ components:
                   type: string
               consumer:
                 type: string
+        held:
+          type: boolean
+          description: A legal hold has kept messages, so the job never counts as purged. It is listed until the others are purged and confirmed.
+        since_timestamp:
+          type: integer
+          format: int64
+          description: A job erases only the messages from this time on.
+        before_timestamp:
+          type: integer
+          format: int64
+          description: A job erases only the messages before this time.
         detail:
           type: string
-          description: What else keeps a job open, for example that it is still deleting.
+          description: What else there is to know about a job, for example that it is still deleting, or that a hold has kept messages.
       required:
       - id
       - kind
@@ -5808,7 +5815,7 @@ components:
         active:
           type: boolean
           description: The cause still exists.
-        since:
+        raised_at:
           type: integer
           format: int64
           description: when the cause was first seen since the alarm was last cleared, in milliseconds since 1970
@@ -5833,7 +5840,7 @@ components:
       - kind
       - node
       - active
-      - since
+      - raised_at
       - last
       - count
       - diverged_slots
@@ -6662,63 +6669,58 @@ components:
       - end_message_seq
       - more
       - messages
-    DurationInForce:
-      type:
-      - object
-      - 'null'
-      required:
-      - value
-      - source
-      properties:
-        value:
-          type: string
-          example: 30d
-        source:
-          $ref: '#/components/schemas/LimitSource'
-        rule:
-          $ref: '#/components/schemas/LimitRule'
-    SizeInForce:
-      type:
-      - object
-      - 'null'
-      required:
-      - value
-      - source
-      properties:
-        value:
-          type: integer
-          format: int64
-        source:
-          $ref: '#/components/schemas/LimitSource'
-        rule:
-          $ref: '#/components/schemas/LimitRule'
     LimitSource:
-      type: string
-      enum:
-      - channel
-      - rule
-    LimitRule:
-      type: string
-      description: The name of the rule. It is left out if the token does not cover all channels of that rule.
+      type: object
+      required:
+      - name
+      - source
+      properties:
+        name:
+          type: string
+          description: The limit, such as `max_age`.
+        source:
+          type: string
+          enum:
+          - channel
+          - rule
+        rule:
+          type: string
+          description: The name of the rule. It is left out if the token does not cover all channels of that rule.
     LimitsInForce:
       type: object
       description: >-
-        The limits that apply to the channel, and where each comes from. Each is the lowest of the channel's own and those of
-        the rules that it does not override. null means no limit.
+        The limits that apply to the channel. Each is the lowest of the channel's own and those of its rules, unless it overrides
+        them. null means no limit.
       required:
       - max_age
       - max_messages
       - max_bytes
       - max_idle
+      - sources
       properties:
         max_age:
-          $ref: '#/components/schemas/DurationInForce'
+          type:
+          - string
+          - 'null'
         max_messages:
-          $ref: '#/components/schemas/SizeInForce'
+          type:
+          - integer
+          - 'null'
+          format: int64
         max_bytes:
-          $ref: '#/components/schemas/SizeInForce'
+          type:
+          - integer
+          - 'null'
+          format: int64
         max_idle:
-          $ref: '#/components/schemas/DurationInForce'
+          type:
+          - string
+          - 'null'
+        sources:
+          type: array
+          description: Where each limit that is not null comes from.
+          items:
+            $ref: '#/components/schemas/LimitSource'
     Retention:
       type: object
       description: The limits that were set on the channel itself, and those in force. null means no limit.
@@ -6967,9 +6969,8 @@ components:
           type: boolean
           description: >-
             Only the channel's own limits apply, even if a rule has lower ones. Without a limit, the messages stay forever,
-            except those with a `ttl`. A limited token overrides only the rules that it can change, also later ones. It gets
-            403 if another rule would set a limit, or if a token for more channels has set the override. While a channel
-            overrides rules, a request without this member gets 409.
+            except those with a `ttl`. A limited token gets 403 for this, and for any change of a channel that overrides
+            rules. For such a channel, a request without this member gets 409.
         dry_run:
           type: boolean
           description: Counts the messages that these limits would delete now, and sets nothing.

@@ -21,10 +21,10 @@ SELECT string_agg(id::text, ',') FROM rooms WHERE store = 'moving';
 END
 }
 
-# Step 2: import their messages, and print how many of them Lethe has. With its seq, a message that an earlier run has
-# imported is compared, and not stored again.
+# Step 2: import their messages, and print how many of them Lethe has settled. With its seq, a message that an earlier
+# run has imported is compared, and not stored again. That of a blocked sender counts as deleted.
 copy() {
-    sql --set rooms="$1" <<'END' | lethectl import --quiet -o json | jq '.stored + .duplicates'
+    sql --set rooms="$1" <<'END' | lethectl import --quiet -o json | jq '.stored + .duplicates + .blocked + .deleted'
 SELECT json_strip_nulls(json_build_object(
     'channel_type', 2,
     'channel_id', 'room-' || room,

@@ -70,7 +70,7 @@ void retention_rule_fields(struct codec *codec, struct retention_rule *rule)
 void channel_limits_fields(struct codec *codec, struct channel_limits *limits)
 {
     CODEC_NUMBERS(codec, &limits->own.max_age_ms, &limits->own.max_messages, &limits->own.max_bytes);
-    codec_u32(codec, &limits->overrides, REACH_MAX);
+    codec_bool(codec, &limits->overrides);
 }
 
 void retention_rules_fields(struct codec *codec, struct retention_rules *rules)
@@ -109,21 +109,12 @@ bool retention_rule_matches(const struct retention_rule *rule, struct channel ch
     return type_filter_matches(rule->channel_type, channel.type) && bytes_has_prefix(channel.id, rule->channel_prefix);
 }
 
-bool retention_rule_is_overridden(const struct retention_rule *rule, const struct channel_limits *limits)
-{
-    if (limits->overrides < REACH_LIMITED)
-        return limits->overrides == REACH_ALL;
-
-    /* The channel's id begins with both the token's prefix and the rule's, so their lengths say which covers which. */
-    return rule->is_of_limited_token && rule->channel_prefix.len >= limits->overrides - REACH_LIMITED;
-}
-
 struct retention retention_of(const struct retention_rules *rules, struct channel channel, struct channel_limits limits)
 {
     struct retention own = limits.own;
-    for (uint32_t i = 0; i < rules->count; i++) {
+    for (uint32_t i = 0; !limits.overrides && i < rules->count; i++) {
         const struct retention_rule *rule = &rules->items[i];
-        if (!retention_rule_matches(rule, channel) || retention_rule_is_overridden(rule, &limits))
+        if (!retention_rule_matches(rule, channel))
             continue;
 
         lower_limit(&own.max_age_ms, rule->limits.max_age_ms);

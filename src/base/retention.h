@@ -52,26 +52,16 @@ struct retention_rule {
     bool is_of_limited_token;
 };
 
-/* The *reach* of a token in one channel says which of the channel's rules it may change. A channel that overrides rules
- * stores the reach of the token that asked for it, and ignores only those rules, whenever they are made. Above
- * REACH_NONE, lower numbers reach further. */
-enum {
-    REACH_NONE,
-    REACH_ALL,     /* a token for all channels */
-    REACH_LIMITED, /* plus the length of the token's prefix */
-    REACH_MAX = REACH_LIMITED + CHANNEL_ID_MAX_BYTES
-};
-
 /* The limits that were set on one channel. All zero: it has none, and follows the rules. */
 struct channel_limits {
     struct retention own; /* without max_idle_ms */
-    uint32_t overrides;   /* a reach */
+    bool overrides;       /* no rule applies to the channel */
 };
 enum { CHANNEL_LIMITS_MAX_BYTES = 32 }; /* encoded */
 
 static inline bool channel_limits_are_none(const struct channel_limits *limits)
 {
-    return retention_is_none(&limits->own) && limits->overrides == REACH_NONE;
+    return retention_is_none(&limits->own) && !limits->overrides;
 }
 
 /* All retention rules and legal holds of a cluster. They are changed in slot 0, and every other slot has a copy. */
@@ -102,8 +92,6 @@ bool retention_rules_decode(struct bytes encoded, struct arena *arena, struct re
 /* Returns the rule's filter as a selection, which borrows from the rule. */
 struct selection retention_filter(const struct retention_rule *rule);
 bool retention_rule_matches(const struct retention_rule *rule, struct channel channel);
-/* Returns whether a rule that matches a channel is ignored there, because of the channel's limits. */
-bool retention_rule_is_overridden(const struct retention_rule *rule, const struct channel_limits *limits);
 /* Returns the limits in force for a channel. For each kind of limit, that is the lowest of the channel's own value and
  * those of the matching rules that it does not override. 0 means no limit. */
 struct retention retention_of(const struct retention_rules *rules, struct channel channel,

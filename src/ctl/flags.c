@@ -110,7 +110,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("max-messages", 0, NUMBER, &flags->max_messages, "N", "keep the newest N messages of a channel", .min = 1),
         FLAG("max-size", 0, SIZE, &flags->max_bytes, "SIZE", "keep the newest messages of a channel whose payloads fit into SIZE, such as 1GiB", .min = 1),
         FLAG("adjust-times", 0, SWITCH, &flags->adjusts_times, NULL, "give a message that is older than the last one of its channel that one's time, instead of refusing it"),
-        FLAG("override-rules", 0, SWITCH, &flags->overrides_rules, NULL, "use only these limits, even if a rule has lower ones; without a limit, keep the messages forever"),
+        FLAG("override-rules", 0, SWITCH, &flags->overrides_rules, NULL, "use only these limits, even if a rule has lower ones; without a limit, keep the messages forever", .is_given = &flags->has_override_rules),
         FLAG("max-idle", 0, TEXT, &flags->max_idle, "TIME", "delete all messages of a channel TIME after its last one"),
         FLAG("keep", 0, NUMBER, &flags->keep, "N", "delete all but the newest N messages", .is_given = &flags->has_keep),
         FLAG("before", 0, TEXT, &flags->before, "TIME", "only messages older than TIME: RFC 3339, milliseconds since 1970, or relative like -1h"),

@@ -150,6 +150,7 @@ struct command_check {
 struct command_set_retention {
     struct channel channel;
     struct channel_limits limits;
+    bool spares_override; /* the command does nothing if the channel overrides rules */
 };
 
 /* Takes effect only if the current table has the expected revision. */

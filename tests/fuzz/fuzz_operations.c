@@ -270,7 +270,7 @@ static void do_small(struct run *run)
         command.kind = COMMAND_SET_RETENTION;
         command.set_retention = (struct command_set_retention){
             .channel = channel_of(channel->name),
-            .limits = {{number % 2 * 1000, number / 2 % 2 * 7, number / 4 % 2 * 999}, number / 8 % 2 * REACH_ALL}};
+            .limits = {{number % 2 * 1000, number / 2 % 2 * 7, number / 4 % 2 * 999}, number / 8 % 2 != 0}};
     } else {
         command.check.id = number;
     }

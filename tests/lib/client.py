@@ -181,7 +181,9 @@ class Client:
     def delete(self, node, channel, form, reason, clamp=True, dry_run=False):
         """form: what to delete, as in the body of POST .../deletes, but with ranges as pairs."""
         args = {"form": form, "reason": reason, "dry_run": dry_run, "clamp": clamp}
-        body = dict(form, reason=reason, clamp=clamp, dry_run=dry_run)
+        body = dict(form, reason=reason, dry_run=dry_run)
+        if form.keys() & {"seqs", "ranges", "start_seq", "end_seq"}:  # no other form can end beyond the last seq
+            body["clamp"] = clamp
         if "ranges" in form:
             body["ranges"] = spans(*form["ranges"])
 

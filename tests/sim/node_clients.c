@@ -505,12 +505,12 @@ enum step clients_retain(struct clients *clients, struct machine *machine, const
     if (words->words_count < 3)
         return STEP_UNKNOWN;
     struct op *op = op_new(clients, machine, words, OP_RETAIN);
-    struct command command = {
-        .kind = COMMAND_SET_RETENTION,
-        .set_retention = {
-            op_channel(op),
-            {.own = {.max_age_ms = words_number(words, "age", 0), .max_messages = words_number(words, "messages", 0)},
-             .overrides = (uint32_t)MIN(words_number(words, "reach", 0), REACH_MAX)}}};
+    struct command command = {.kind = COMMAND_SET_RETENTION,
+                              .set_retention = {op_channel(op),
+                                                {.own = {.max_age_ms = words_number(words, "age", 0),
+                                                         .max_messages = words_number(words, "messages", 0)},
+                                                 .overrides = words_number(words, "override", 0) != 0},
+                                                .spares_override = words_number(words, "spare", 0) != 0}};
     op->call.kind = NODE_CALL_COMMAND;
     op->call.command = command_encode(&command);
     return op_start(op, machine, words);

@@ -2,7 +2,7 @@
 /* Expiry. Nothing goes early (I44). After all faults have ended, and without any request, all slots get the rules of
  * slot 0 (I84), and nothing stays late (I40).
  *
- *   rule N NAME [type=T] [prefix=a] [age=ms] [idle=ms] [messages=n] [tenant=1]
+ *   rule N NAME [type=T] [prefix=a] [age=ms] [idle=ms] [messages=n]
  *       sets the rule through node N, based on the newest revision of the model; without a limit, removes it. Only
  *       slot 0 receives it, as by a request that fails after that
  */
@@ -29,8 +29,7 @@ enum step clients_rule(struct clients *clients, struct machine *machine, const s
                                         .channel_prefix = prefix == NULL ? BYTES_NONE : bytes_of_string(prefix),
                                         .limits = {.max_age_ms = words_number(words, "age", 0),
                                                    .max_messages = words_number(words, "messages", 0),
-                                                   .max_idle_ms = words_number(words, "idle", 0)},
-                                        .is_of_limited_token = words_number(words, "tenant", 0) != 0};
+                                                   .max_idle_ms = words_number(words, "idle", 0)}};
     struct retention_rule items[RULES_MAX + 1];
     uint32_t count = 0, i = 0;
     while (i < old->count && bytes_compare(old->items[i].name, rule.name) < 0)
@@ -63,22 +62,13 @@ static uint64_t lowest(uint64_t limit, uint64_t other)
     return limit == 0 || other == 0 ? limit + other : MIN(limit, other);
 }
 
-/* Whether the token that has let the channel override rules could remove this one, which matches the channel. */
-static bool could_remove(const struct witness_channel *channel, const struct retention_rule *rule)
-{
-    if (channel->reach == REACH_NONE || channel->reach == REACH_ALL)
-        return channel->reach == REACH_ALL;
-    struct bytes token_prefix = bytes_of(channel->name.id.data, channel->reach - REACH_LIMITED);
-    return rule->is_of_limited_token && bytes_has_prefix(rule->channel_prefix, token_prefix);
-}
-
 struct command_limits witness_limits(const struct witness_slot *slot, const struct witness_channel *channel)
 {
     struct command_limits ret = channel->limits;
     for (uint32_t i = 0; i < slot->rules.count; i++) {
         const struct retention_rule *rule = &slot->rules.items[i];
         struct selection filter = retention_filter(rule);
-        if (!selection_has_channel(&filter, channel->name) || could_remove(channel, rule))
+        if (!selection_has_channel(&filter, channel->name) || channel->overrides)
             continue;
         ret.max_age_ms = lowest(ret.max_age_ms, rule->limits.max_age_ms);
         ret.max_messages = lowest(ret.max_messages, rule->limits.max_messages);

@@ -49,7 +49,7 @@ bool witness_apply_forget(struct witness *witness, slot_id slot, uint64_t index,
     channel->forget_index = index;
     channel->row_index = channel->last_timestamp_ms = 0;
     channel->limits = (struct command_limits){0};
-    channel->reach = REACH_NONE;
+    channel->overrides = false;
     tally_add(&witness->world->sim->events, "FORGOTTEN", 1);
     return true;
 }

@@ -33,7 +33,7 @@ struct witness_channel {
     struct witness_message *messages; /* owned; seq 1 is [0] */
     uint64_t last_seq, capacity, last_timestamp_ms;
     struct command_limits limits; /* its own */
-    uint32_t reach;               /* of the token that has let it override rules */
+    bool overrides;               /* no rule applies to it */
     uint64_t created_ms;
     struct import_position import_position;
     uint64_t row_index;    /* of its creation, last delete or last limits; 0: it does not exist */

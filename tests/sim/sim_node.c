@@ -797,7 +797,9 @@ static void draw_retain(struct rng *rng, struct buf *line, void *state)
     if (one_in(rng, 2))
         buf_printf(line, " messages=%u", (unsigned)rng_between(rng, 1, 20));
     if (one_in(rng, 3))
-        buf_printf(line, " reach=%u", (unsigned)rng_between(rng, REACH_ALL, REACH_LIMITED + 1));
+        buf_append_string(line, " override=1");
+    else if (one_in(rng, 2))
+        buf_append_string(line, " spare=1");
     buf_put_u8(line, '\n');
 }
 
@@ -816,8 +818,6 @@ static void draw_rule(struct rng *rng, struct buf *line, void *state)
             buf_printf(line, " %s=%u", limits[i], one_in(rng, 4) ? 86400000 : (unsigned)rng_between(rng, 1, 60) * 1000);
     if (one_in(rng, 3))
         buf_printf(line, " messages=%u", (unsigned)rng_between(rng, 1, 20));
-    if (one_in(rng, 2))
-        buf_append_string(line, " tenant=1");
     buf_put_u8(line, '\n');
 }
 

@@ -13,7 +13,7 @@ static int show_alarms(const json_t *alarms)
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     JTREE_EACH (alarm, alarms) {
         struct buf since = BUF_INIT;
-        ctl_append_time(jtree_get_u64(alarm, "since", 0), &since);
+        ctl_append_time(jtree_get_u64(alarm, "raised_at", 0), &since);
         ctl_add_text(table, alarm, "id");
         ctl_add_text(table, alarm, "kind");
         ctl_add_u64(table, alarm, "node");

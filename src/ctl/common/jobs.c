@@ -45,6 +45,19 @@ static void append_blockers(const json_t *job, struct buf *out)
     buf_done(&blockers);
 }
 
+void ctl_append_period(const json_t *job, struct buf *out)
+{
+    uint64_t since_ms = jtree_get_u64(job, "since_timestamp", 0), before_ms = jtree_get_u64(job, "before_timestamp", 0);
+    if (since_ms != 0) {
+        buf_append_string(out, " since ");
+        ctl_append_time(since_ms, out);
+    }
+    if (before_ms != 0) {
+        buf_append_string(out, " before ");
+        ctl_append_time(before_ms, out);
+    }
+}
+
 /* Appends a line about a job, without a newline: its state, its progress, and what it waits for. With draws_bar, the
  * progress is drawn as a bar. */
 static void append_job_summary(const json_t *job, bool draws_bar, struct buf *out)
@@ -64,6 +77,7 @@ static void append_job_summary(const json_t *job, bool draws_bar, struct buf *ou
     /* A delete job counts the messages that it has deleted, and those that a legal hold has made it keep. */
     if (json_object_get(job, "message_count") != NULL)
         buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
+    ctl_append_period(job, out);
     if (jtree_get_u64(job, "held_message_count", 0) > 0)
         buf_printf(out, ", %" PRIu64 " kept by a legal hold", jtree_get_u64(job, "held_message_count", 0));
 

@@ -19,6 +19,9 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job);
  * reports no progress while a node is down, although the other nodes delete the messages. */
 int ctl_job_percent(const json_t *job);
 
+/* Appends " since TIME" and " before TIME", if the job deletes only the messages of such a period. */
+void ctl_append_period(const json_t *job, struct buf *out);
+
 int ctl_run_job_list(struct ctl *ctl);
 
 int ctl_run_job_show(struct ctl *ctl);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `erasure list` lists the open erasures, with what each waits for. */
 #include "client/url.h"
+#include "ctl/common/jobs.h"
 #include "ctl/common/plain.h"
 #include "ctl/common/show.h"
 
@@ -9,10 +10,10 @@
 
 #include "base/alloc.h"
 
-/* Appends all pages of the list to `erasures`. Stops at a page that may be incomplete, and returns an error then. */
+/* Appends all pages of the list to `erasures`. Returns an error if one of them may be incomplete. */
 static int fetch_erasures(struct ctl *ctl, json_t *erasures)
 {
-    struct buf path = BUF_INIT;
+    struct buf path = BUF_INIT, unknown = BUF_INIT;
     int code = CTL_OK;
     buf_append_string(&path, "/v1/erasures");
 
@@ -27,17 +28,22 @@ static int fetch_erasures(struct ctl *ctl, json_t *erasures)
             buf_append_string(&path, "/v1/erasures");
             client_url_append_query(&path, "cursor", jtree_get_text(page, "next_cursor", ""));
         }
-        if (jtree_get_text(page, "unknown", NULL) != NULL)
-            code = ctl_fail(CTL_UNREACHABLE, "the list may be incomplete: %s", jtree_get_text(page, "unknown", ""));
+        if (unknown.len == 0)
+            buf_append_string(&unknown, jtree_get_text(page, "unknown", ""));
         json_decref(page);
     }
 
+    if (code == CTL_OK && unknown.len > 0)
+        code = ctl_fail(CTL_UNREACHABLE, "the list may be incomplete: %s", buf_string(&unknown));
+    buf_done(&unknown);
     buf_done(&path);
     return code;
 }
 
 static const char *state_of(const json_t *erasure)
 {
+    if (jtree_get_bool(erasure, "held", false))
+        return "held";
     if (!jtree_get_bool(erasure, "applied_everywhere", false))
         return "applying";
     return jtree_get_bool(erasure, "purged_everywhere", false) ? "confirming" : "purging";
@@ -55,6 +61,9 @@ static void append_waits(const json_t *erasure, struct buf *out)
             ctl_append_node_reason(jtree_get_u64(item, "node", 0), reason != NULL ? reason : "running", out);
     }
 
+    if (out->len == 0 && jtree_get_bool(erasure, "purged_everywhere", false))
+        buf_append_string(out, "a consumer that this token does not see");
+
     const char *detail = jtree_get_text(erasure, "detail", NULL);
     if (detail != NULL)
         buf_printf(out, "%s%s", out->len > 0 ? "; " : "", detail);
@@ -62,18 +71,21 @@ static void append_waits(const json_t *erasure, struct buf *out)
 
 static void add_row(struct client_table *table, const json_t *erasure)
 {
-    struct buf started = BUF_INIT, waits = BUF_INIT;
+    struct buf started = BUF_INIT, messages = BUF_INIT, waits = BUF_INIT;
     ctl_append_time(jtree_get_u64(erasure, "started_at", 0), &started);
+    buf_printf(&messages, "%" PRIu64, jtree_get_u64(erasure, "message_count", 0));
+    ctl_append_period(erasure, &messages);
     append_waits(erasure, &waits);
 
     ctl_add_text(table, erasure, "id");
     client_table_add(table, buf_bytes(&started));
     ctl_add_text(table, erasure, "operator");
     ctl_add_text(table, erasure, "reason");
-    ctl_add_u64(table, erasure, "message_count");
+    client_table_add(table, buf_bytes(&messages));
     client_table_addf(table, "%s", state_of(erasure));
     client_table_add(table, buf_bytes(&waits));
     buf_done(&started);
+    buf_done(&messages);
     buf_done(&waits);
 }
 

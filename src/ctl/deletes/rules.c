@@ -108,7 +108,7 @@ static int send_for_channel(struct ctl *ctl, enum client_method method, bool is_
         body = JTREE_OBJECT({"max_age", text_if_given(flags->max_age)},
                             {"max_messages", flags->max_messages != 0 ? jtree_u64(flags->max_messages) : NULL},
                             {"max_bytes", flags->max_bytes != 0 ? jtree_u64(flags->max_bytes) : NULL},
-                            {"override_rules", flags->overrides_rules ? json_true() : NULL},
+                            {"override_rules", flags->has_override_rules ? json_boolean(flags->overrides_rules) : NULL},
                             {"dry_run", is_dry_run ? json_true() : NULL});
     else if (is_dry_run)
         client_url_append_query(&path, "dry_run", "true");
@@ -118,33 +118,35 @@ static int send_for_channel(struct ctl *ctl, enum client_method method, bool is_
     return code;
 }
 
-/* Adds the row of one limit in force. `own` is the channel's value of that limit. */
-static void add_limit_row(struct client_table *table, const char *name, const json_t *in_force, const json_t *own)
+/* Adds the row of the limit `name`, from the reply of a route for the limits of a channel. */
+static void add_limit_row(struct client_table *table, const char *name, const json_t *reply)
 {
+    const json_t *in_force = json_object_get(reply, "in_force"), *source = NULL;
+    JTREE_EACH (item, json_object_get(in_force, "sources"))
+        if (strcmp(jtree_get_text(item, "name", ""), name) == 0)
+            source = item;
+
     client_table_addf(table, "%s", name);
-    ctl_add_value(table, json_object_get(in_force, "value"));
-    if (json_object_get(in_force, "rule") != NULL)
-        client_table_addf(table, "rule %s", jtree_get_text(in_force, "rule", "?"));
+    ctl_add_value(table, json_object_get(in_force, name));
+    if (json_object_get(source, "rule") != NULL)
+        client_table_addf(table, "rule %s", jtree_get_text(source, "rule", "?"));
     else
-        ctl_add_value(table, json_object_get(in_force, "source"));
-    ctl_add_value(table, own);
+        ctl_add_value(table, json_object_get(source, "source"));
+    ctl_add_value(table, json_object_get(reply, name));
 }
 
 /* Prints the limits in force, from the reply of any route for the limits of a channel. */
 static int show_limits(struct ctl *ctl, const json_t *reply)
 {
     static const char *const columns[] = {"LIMIT", ">IN FORCE", "SOURCE", ">CHANNEL'S OWN"};
+    static const char *const names[] = {"max_age", "max_messages", "max_bytes", "max_idle"};
     if (ctl->is_json)
         return ctl_write_tree(ctl, reply, /* list */ NULL);
 
     struct buf out = BUF_INIT;
     struct client_table *table = client_table_new(columns, ARRAY_LEN(columns));
-    const char *name;
-    json_t *in_force;
-    json_object_foreach(json_object_get(reply, "in_force"), name, in_force)
-    {
-        add_limit_row(table, name, in_force, json_object_get(reply, name));
-    }
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        add_limit_row(table, names[i], reply);
     client_table_print(table, &out);
     client_table_free(table);
 

@@ -257,7 +257,10 @@ static int import_limits(struct ctl_setting *setting, const json_t *imported)
     if (code == CTL_OK)
         code = check_against_existing_take(setting, limits_of(reply), imported); /* sets already_exists */
 
-    if (code == CTL_OK && !setting->already_exists && !setting->may_delete)
+    json_t *limits = copy_non_null_members(imported, LIMIT_PREFIX);
+    bool has_limit = json_object_size(limits) > 0; /* an override alone deletes nothing */
+    json_decref(limits);
+    if (code == CTL_OK && has_limit && !setting->already_exists && !setting->may_delete)
         code = check_no_later_messages(setting);
     if (code == CTL_OK && !setting->already_exists)
         code = send_unless_dry_run(setting, CLIENT_PUT, buf_string(&path), imported);

@@ -134,7 +134,8 @@ static int wait_until_healthy(struct ctl *ctl)
     else if (is_healthy)
         code = ctl_write(buf_bytes(&line));
     if (code == CTL_OK && !is_healthy)
-        code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s", buf_string(&summary));
+        code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s\n'lethectl status' shows the details",
+                        buf_string(&summary));
 
     buf_done(&line);
     buf_done(&summary);

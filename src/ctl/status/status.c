@@ -18,7 +18,7 @@
 
 /* LIST_TIMEOUT_MS limits the requests for alarms and jobs. Without a majority, a node cannot list all jobs, and
  * would wait long. The state is then shown without them. */
-enum { LAGGING_ROWS = 10, LIST_TIMEOUT_MS = 3000 };
+enum { LAGGING_ROWS = 10, JOB_LINES = 5, LIST_TIMEOUT_MS = 3000 };
 
 /* Counts over all replicas. */
 struct replica_totals {
@@ -196,8 +196,14 @@ static void append_alarms_or_jobs(const char *name, int status, const json_t *re
         return;
     }
 
+    size_t jobs_count = 0;
+    if (state != NULL && json_array_size(list) > JOB_LINES) {
+        buf_printf(out, "only the first %d are shown; see 'lethectl job list --state running'", JOB_LINES);
+        is_section_empty = false;
+    }
+
     JTREE_EACH (item, list) {
-        if (state != NULL && strcmp(jtree_get_text(item, "state", ""), state) != 0)
+        if (state != NULL && (strcmp(jtree_get_text(item, "state", ""), state) != 0 || ++jobs_count > JOB_LINES))
             continue;
 
         buf_append_string(out, is_section_empty ? "" : "\n          ");

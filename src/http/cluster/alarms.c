@@ -29,7 +29,7 @@ static json_t *alarm_json(node_id node, const struct node_alarm *alarm)
     for (uint32_t i = 0; i < alarm->slots_count; i++)
         json_array_append_new(slots, jtree_u64(alarm->slots[i]));
     return JTREE_OBJECT({"id", id_json(node, kind)}, {"kind", jtree_text(kind)}, {"node", jtree_u64(node)},
-                        {"active", json_boolean(alarm->active)}, {"since", jtree_u64(alarm->since_ms)},
+                        {"active", json_boolean(alarm->active)}, {"raised_at", jtree_u64(alarm->since_ms)},
                         {"last", jtree_u64(alarm->last_ms)}, {"count", jtree_u64(alarm->count)},
                         {"diverged_slots", slots}, {"detail", jtree_text(alarm->detail)});
 }

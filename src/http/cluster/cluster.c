@@ -206,7 +206,9 @@ struct slot_walk {
     struct node_slot *view;          /* buffer for the view of one slot */
     void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leader_view);
     request_handler *on_end;
-    struct slot_census *census; /* in arena; for cluster_run */
+    /* For cluster_run; in arena: */
+    const struct reports *reports;
+    struct slot_census *census;
     /* For slots_check_stop: */
     request_handler *on_safe;
     struct why refusal;        /* why this node must not stop; err OK: no slot has given a reason */
@@ -350,10 +352,12 @@ void slots_run(struct request *req)
     continue_walk(req);
 }
 
-/* Runs when the reports of all nodes have been collected. Replies with the cluster and its health, and adds each report
- * to its node. The reports are in the same order as the nodes. */
-static void reply_with_reports(struct request *req, const struct reports *reports)
+/* Runs when all slots have been counted. Replies with the cluster and its health, and adds each report to its node. The
+ * reports are in the same order as the nodes. */
+static void reply_with_reports(struct request *req)
 {
+    const struct slot_walk *walk = req->state;
+    const struct reports *reports = walk->reports;
     json_t *root = cluster_json(req, reports->cluster), *nodes = json_object_get(root, "nodes");
 
     for (uint32_t i = 0; i < reports->count; i++)
@@ -361,41 +365,37 @@ static void reply_with_reports(struct request *req, const struct reports *report
             json_object_set_new(json_array_get(nodes, i), "report", report_json(&reports->nodes[i].report));
 
     json_object_set_new(root, "unreachable", reports_unreachable_json(reports));
-    json_object_set_new(root, "health", summary_of_cluster(/* slots */ reports->arg, reports));
+    json_object_set_new(root, "health", summary_of_cluster(walk->census, reports));
     reply_json_take(req, 200, root);
 }
 
 static void count_slot(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
     const struct slot_walk *walk = req->state;
-    summary_count_slot(walk->census, slot, is_leader_view);
+    summary_count_slot(walk->census, walk->reports, slot, is_leader_view);
 }
 
-static void on_slots_counted(struct request *req)
+static void on_reports_collected(struct request *req, const struct reports *reports)
 {
-    const struct slot_walk *walk = req->state;
-    reports_collect(req, reply_with_reports, walk->census);
+    struct slot_walk *walk = new_walk(req);
+    walk->reports = reports;
+    walk->census = arena_zero(&req->arena, sizeof(*walk->census));
+    walk->on_slot = count_slot;
+    walk->on_end = reply_with_reports;
+    continue_walk(req);
 }
 
-/* GET /v1/cluster. Only if the parameter `reports` is set, it asks the leaders of the slots, and then all nodes. */
+/* GET /v1/cluster. Only if the parameter `reports` is set, it asks all nodes, and then the leaders of the slots. */
 void cluster_run(struct request *req)
 {
     struct why why = {.err = OK};
     bool wants_reports = false;
-    if (query_bool(&req->query, "reports", &wants_reports, &why) != OK) {
+    if (query_bool(&req->query, "reports", &wants_reports, &why) != OK)
         reply_problem(req, why.err, &why);
-        return;
-    }
-    if (!wants_reports) {
+    else if (wants_reports)
+        reports_collect(req, on_reports_collected, /* arg */ NULL);
+    else
         reply_json_take(req, 200, cluster_json(req, get_cluster(req)));
-        return;
-    }
-
-    struct slot_walk *walk = new_walk(req);
-    walk->census = arena_zero(&req->arena, sizeof(*walk->census));
-    walk->on_slot = count_slot;
-    walk->on_end = on_slots_counted;
-    continue_walk(req);
 }
 
 /* Called for each slot by the walk that checks whether this node can be stopped safely. A slot allows that only if its

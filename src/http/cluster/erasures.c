@@ -28,8 +28,9 @@ enum { CURSOR_IS_PAST_JOBS, CURSOR_JOB_MAJOR, CURSOR_JOB_MINOR, CURSOR_SLOT, CUR
 
 struct erasure {
     const char *id, *detail;
-    bool is_job, is_applied, is_purged, may_delete_more;
+    bool is_job, is_applied, is_purged, is_held, may_delete_more;
     uint64_t began_ms, messages;
+    uint64_t since_ms, before_ms; /* the period of a job; 0: open at that end */
     struct bytes operator_name, reason;
     uint64_t lagging_consumers; /* bit i: consumer i has not confirmed it */
 
@@ -129,13 +130,16 @@ static json_t *waits_for_json(struct request *req, const struct erasure_page *pa
 static json_t *erasure_json(struct request *req, const struct erasure_page *page, const struct erasure *item)
 {
     bool is_confirmed = item->lagging_consumers == 0 && !item->may_delete_more;
-    return JTREE_OBJECT(
-        {"id", jtree_text(item->id)}, {"kind", jtree_text(item->is_job ? "job" : "delete")},
-        {"started_at", jtree_u64(item->began_ms)}, {"operator", jtree_bytes(item->operator_name)},
-        {"reason", jtree_bytes(item->reason)}, {"message_count", jtree_u64(item->messages)},
-        {"applied_everywhere", json_boolean(item->is_applied)}, {"purged_everywhere", json_boolean(item->is_purged)},
-        {"confirmed_everywhere", json_boolean(is_confirmed)}, {"waits_for", waits_for_json(req, page, item)},
-        {"detail", item->detail != NULL ? jtree_text(item->detail) : NULL});
+    return JTREE_OBJECT({"id", jtree_text(item->id)}, {"kind", jtree_text(item->is_job ? "job" : "delete")},
+                        {"started_at", jtree_u64(item->began_ms)}, {"operator", jtree_bytes(item->operator_name)},
+                        {"reason", jtree_bytes(item->reason)}, {"message_count", jtree_u64(item->messages)},
+                        {"applied_everywhere", json_boolean(item->is_applied)},
+                        {"purged_everywhere", json_boolean(item->is_purged)},
+                        {"confirmed_everywhere", json_boolean(is_confirmed)},
+                        {"waits_for", waits_for_json(req, page, item)}, {"held", item->is_held ? json_true() : NULL},
+                        {"since_timestamp", item->since_ms != 0 ? jtree_u64(item->since_ms) : NULL},
+                        {"before_timestamp", item->before_ms != 0 ? jtree_u64(item->before_ms) : NULL},
+                        {"detail", item->detail != NULL ? jtree_text(item->detail) : NULL});
 }
 
 static void reply_with_page(struct request *req, const struct erasure_page *page)
@@ -370,7 +374,10 @@ static void describe_job(struct request *req, struct erasure_page *page, const s
     item->is_purged = view.state == NODE_JOB_DONE && job_sum_is_purged(reading, sum);
     item->detail = view.detail == NULL && item->may_delete_more ? "the job is still deleting" : view.detail;
     item->began_ms = sum->sample.began_ms;
+    item->is_held = view.state == NODE_JOB_HELD;
     item->messages = sum->messages;
+    item->since_ms = sum->sample.selection.since_ms;
+    item->before_ms = sum->sample.selection.before_ms;
     item->operator_name = arena_copy(&req->arena, sum->sample.origin.operator_name);
     item->reason = arena_copy(&req->arena, sum->sample.origin.reason);
 

@@ -19,12 +19,26 @@ static void count_need(struct slot_census *census, node_id node)
     census->needs_count = MAX(census->needs_count, at + 1);
 }
 
-void summary_count_slot(struct slot_census *census, const struct node_slot *slot, bool is_leader_view)
+/* A leader that has lost its majority stays the leader for a few seconds, but commits nothing. */
+static bool has_majority_answered(const struct reports *reports, const struct node_slot *slot)
+{
+    uint32_t voters = 0, missing = 0;
+    for (const struct node_replica *replica = slot->replicas; replica < slot->replicas + slot->replicas_count;
+         replica++) {
+        voters += !replica->learner;
+        for (uint32_t i = 0; !replica->learner && i < reports->count; i++)
+            missing += reports->nodes[i].node == replica->node && reports->nodes[i].failure != NULL;
+    }
+    return missing == 0 || 2 * missing < voters;
+}
+
+void summary_count_slot(struct slot_census *census, const struct reports *reports, const struct node_slot *slot,
+                        bool is_leader_view)
 {
     census->total++;
-    if (!is_leader_view) {
+    if (!is_leader_view || !has_majority_answered(reports, slot)) {
         bool has_leader = slot->leader != 0 || slot->in_handover;
-        census->unseen += has_leader;
+        census->silent += has_leader;
         census->leaderless += !has_leader;
         return;
     }
@@ -162,9 +176,6 @@ static void add_faults(struct buf *clauses, const struct slot_census *slots, con
     add_node_clauses(clauses, reports, counts, slots);
 
     bool lacks_nodes = counts[DOWN] + counts[SILENT] > 0;
-    if (slots->unseen > 0 && !lacks_nodes)
-        buf_printf(begin_clause(clauses), "the leader does not answer in %u slot%s", slots->unseen,
-                   plural_s(slots->unseen));
     if (slots->under_replicated > 0 && !lacks_nodes)
         buf_printf(begin_clause(clauses), "a replica is missing or behind in %u slot%s", slots->under_replicated,
                    plural_s(slots->under_replicated));
@@ -180,13 +191,18 @@ static bool append_service(struct buf *out, const struct slot_census *slots)
 {
     if (slots->leaderless == slots->total)
         buf_append_string(out, "Not serving: no slot has a leader.");
+    else if (slots->leaderless + slots->silent == slots->total)
+        buf_append_string(out, "Not serving: no slot has a leader and a majority that answer.");
+    else if (slots->silent > 0)
+        buf_printf(out, "Partly serving: the leader or the majority does not answer in %u of %u slots.",
+                   slots->leaderless + slots->silent, slots->total);
     else if (slots->leaderless > 0)
         buf_printf(out, "Partly serving: there is no leader in %u of %u slots.", slots->leaderless, slots->total);
     else if (slots->refusing > 0)
         buf_printf(out, "Partly serving: sends are refused in %u of %u slots.", slots->refusing, slots->total);
     else
         buf_append_string(out, "Serving.");
-    return slots->total > 0 && slots->leaderless + slots->refusing == 0;
+    return slots->total > 0 && slots->leaderless + slots->silent + slots->refusing == 0;
 }
 
 json_t *summary_of_cluster(const struct slot_census *slots, const struct reports *reports)

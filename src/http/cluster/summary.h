@@ -10,7 +10,7 @@
 /* The number of slots in each condition. All zeros is the count of no slots. */
 struct slot_census {
     uint32_t total, leaderless;
-    uint32_t unseen;           /* the slot has a leader, which has not answered */
+    uint32_t silent;           /* the slot has a leader, but that or a majority of the voters has not answered */
     uint32_t refusing;         /* its leader refuses sends */
     uint32_t under_replicated; /* it has a leader, but a replica is missing, down or behind */
     /* For each node, the under-replicated slots that would lose their majority with it */
@@ -22,7 +22,8 @@ struct slot_census {
 };
 
 /* Counts one slot. is_leader_view: `slot` is the view of its leader, and not only that of this node. */
-void summary_count_slot(struct slot_census *census, const struct node_slot *slot, bool is_leader_view);
+void summary_count_slot(struct slot_census *census, const struct reports *reports, const struct node_slot *slot,
+                        bool is_leader_view);
 
 /* Returns {"serving", "healthy", "summary"}, the member `health` of GET /v1/cluster. The cluster is healthy only if
  * all nodes and all leaders have answered. The caller owns the result. */

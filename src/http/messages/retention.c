@@ -56,12 +56,11 @@ void retention_limits_write(struct buf *out, const struct retention *limits, boo
 static const struct limit_kind {
     const char *name;
     size_t offset; /* in struct retention */
-    bool is_duration;
 } limit_kinds[] = {
-    {"max_age", offsetof(struct retention, max_age_ms), true},
-    {"max_messages", offsetof(struct retention, max_messages), false},
-    {"max_bytes", offsetof(struct retention, max_bytes), false},
-    {"max_idle", offsetof(struct retention, max_idle_ms), true},
+    {"max_age", offsetof(struct retention, max_age_ms)},
+    {"max_messages", offsetof(struct retention, max_messages)},
+    {"max_bytes", offsetof(struct retention, max_bytes)},
+    {"max_idle", offsetof(struct retention, max_idle_ms)},
 };
 
 static uint64_t limit_of(const struct retention *limits, const struct limit_kind *kind)
@@ -69,41 +68,23 @@ static uint64_t limit_of(const struct retention *limits, const struct limit_kind
     return *(const uint64_t *)(const void *)((const uint8_t *)limits + kind->offset);
 }
 
-/* Returns one limit in force, or 0. *ret_rule is the rule from which it comes, or NULL if it is the channel's own. */
-static uint64_t find_in_force(const struct msg_channel *channel, const struct limit_kind *kind,
-                              const struct retention_rule **ret_rule)
+/* Returns the rule from which a limit in force comes, or NULL if it is the channel's own. */
+static const struct retention_rule *find_source(const struct msg_channel *channel, const struct limit_kind *kind,
+                                                uint64_t in_force)
 {
-    const struct retention_rules rules = {.items = channel->rules, .count = channel->rules_count};
-    const struct retention in_force = retention_of(&rules, channel->channel, channel->limits);
-    uint64_t ret = limit_of(&in_force, kind);
-
-    *ret_rule = NULL;
-    for (uint32_t i = 0; i < rules.count && ret != limit_of(&channel->limits.own, kind); i++)
-        if (limit_of(&rules.items[i].limits, kind) == ret &&
-            !retention_rule_is_overridden(&rules.items[i], &channel->limits))
-            *ret_rule = &rules.items[i];
-    return ret;
+    for (uint32_t i = 0; i < channel->rules_count && in_force != limit_of(&channel->limits.own, kind); i++)
+        if (limit_of(&channel->rules[i].limits, kind) == in_force)
+            return &channel->rules[i];
+    return NULL;
 }
 
-/* Writes one limit in force. As in the list of rules, a caller sees the name of a rule only if its token covers all
- * channels of that rule. */
-static void write_in_force(struct request *req, struct buf *out, const struct msg_channel *channel,
-                           const struct limit_kind *kind)
+/* Writes where a limit comes from. As in the list of rules, a caller sees the name of a rule only if its token covers
+ * all channels of that rule. */
+static void write_source(struct request *req, struct buf *out, const char *name, const struct retention_rule *rule)
 {
-    const struct retention_rule *rule;
-    uint64_t value = find_in_force(channel, kind, &rule);
-    if (value == 0) {
-        jwrite_member_null(out, kind->name);
-        return;
-    }
-
-    jwrite_key(out, kind->name);
+    jwrite_comma(out);
     buf_put_u8(out, '{');
-    if (kind->is_duration)
-        write_duration(out, "value", value);
-    else
-        jwrite_member_u64(out, "value", value);
-
+    jwrite_member_text(out, "name", name);
     jwrite_member_text(out, "source", rule == NULL ? "channel" : "rule");
     struct selection filter = rule == NULL ? (struct selection){0} : retention_filter(rule);
     if (rule != NULL && access_check_selection(req, &filter, /* why */ NULL) == OK)
@@ -113,13 +94,20 @@ static void write_in_force(struct request *req, struct buf *out, const struct ms
 
 void retention_limits_write_channel(struct request *req, struct buf *out, const struct msg_channel *channel)
 {
+    const struct retention_rules rules = {.items = channel->rules, .count = channel->rules_count};
+    const struct retention in_force = retention_of(&rules, channel->channel, channel->limits);
     retention_limits_write(out, &channel->limits.own, /* is_rule */ false);
-    jwrite_member_bool(out, "override_rules", channel->limits.overrides != REACH_NONE);
+    jwrite_member_bool(out, "override_rules", channel->limits.overrides);
+
     jwrite_key(out, "in_force");
     buf_put_u8(out, '{');
-    for (size_t i = 0; i < ARRAY_LEN(limit_kinds); i++)
-        write_in_force(req, out, channel, &limit_kinds[i]);
-    buf_put_u8(out, '}');
+    retention_limits_write(out, &in_force, /* is_rule */ true);
+    jwrite_key(out, "sources");
+    buf_put_u8(out, '[');
+    for (const struct limit_kind *kind = limit_kinds; kind < limit_kinds + ARRAY_LEN(limit_kinds); kind++)
+        if (limit_of(&in_force, kind) != 0)
+            write_source(req, out, kind->name, find_source(channel, kind, limit_of(&in_force, kind)));
+    buf_append_string(out, "]}");
 }
 
 /* Replies with the limits of state->channel. dry_run_counts is what a dry run would delete; NULL if this is none. */
@@ -175,7 +163,9 @@ static void reply_after_command(struct request *req)
 /* Sends the command that replaces the channel's limits, and then replies. */
 static void store_limits(struct request *req, const struct limits_request *state)
 {
-    struct command command = {.kind = COMMAND_SET_RETENTION, .set_retention = {req->channel, state->limits}};
+    bool may_end_override = state->names_override && access_is_unlimited(req);
+    struct command command = {.kind = COMMAND_SET_RETENTION,
+                              .set_retention = {req->channel, state->limits, .spares_override = !may_end_override}};
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, reply_after_command);
 }
@@ -209,24 +199,16 @@ static void start_dry_run(struct request *req, const struct limits_request *stat
 static enum err check_change(struct request *req, const struct limits_request *state, const struct channel_limits *old,
                              struct why *why)
 {
-    if (old->overrides != REACH_NONE && old->overrides < access_reach(req))
-        return why_set(
-            why, ERR_FORBIDDEN,
-            "a token for more channels has let this one override rules, and only such a token can change that");
+    if (state->limits.overrides && !access_is_unlimited(req))
+        return why_set(why, ERR_FORBIDDEN, "only a token for all channels can let a channel override rules");
+    if (old->overrides && !access_is_unlimited(req))
+        return why_set(why, ERR_FORBIDDEN,
+                       "the channel overrides rules, so only a token for all channels can change its limits");
 
     /* Otherwise a client that only sets some limit would hand the channel's history to the rules. */
-    if (old->overrides != REACH_NONE && !state->names_override)
+    if (old->overrides && !state->names_override)
         return why_set(why, ERR_CONFLICT,
                        "the channel overrides rules: set 'override_rules' to true to keep that, or to false to end it");
-
-    for (size_t i = 0; i < ARRAY_LEN(limit_kinds) && state->limits.overrides != REACH_NONE; i++) {
-        const struct retention_rule *rule;
-        (void)find_in_force(&state->channel, &limit_kinds[i], &rule);
-        if (rule != NULL)
-            return why_set(why, ERR_FORBIDDEN,
-                           "a rule has a lower '%s', and the token '%s' can override only the rules that it can change",
-                           limit_kinds[i].name, req->caller.name);
-    }
     return OK;
 }
 
@@ -305,7 +287,7 @@ void retention_put_run(struct request *req)
 
     const struct jvalue *override = err == OK ? jvalue_find(body, "override_rules") : NULL;
     state->names_override = override != NULL && override->kind != JVALUE_NULL;
-    state->limits.overrides = overrides_rules ? access_reach(req) : REACH_NONE;
+    state->limits.overrides = overrides_rules;
     if (err == OK && channel_limits_are_none(&state->limits))
         err =
             why_set(&why, ERR_BAD_PARAMETER,

@@ -227,6 +227,9 @@ static enum err read_body(struct request *req, struct command_delete_job *ret, b
         err = json_fields_bool(body, "forget_channels", &ret->selection.forget_channels, why);
     if (err != OK)
         return err;
+    if (ret->selection.forget_channels && ret->selection.since_ms != 0)
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'forget_channels' cannot be combined with 'since', because it takes all empty channels");
 
     const struct jvalue *salt = jvalue_find(body, "salt");
     if (salt == NULL)

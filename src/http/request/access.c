@@ -251,19 +251,6 @@ void access_set_token_prefix(const struct request *req, struct selection *select
         selection->token_prefix = grant->prefix;
 }
 
-uint32_t access_reach(const struct request *req)
-{
-    if (access_is_unlimited(req))
-        return REACH_ALL;
-
-    /* The grant with the shortest prefix reaches furthest. */
-    uint32_t len = 0;
-    while (len < req->channel.id.len &&
-           !is_allowed(req, req->route->access, req->channel.type, bytes_of(req->channel.id.data, len)))
-        len++;
-    return REACH_LIMITED + len;
-}
-
 void access_set_operator(const struct request *req, struct delete_origin *origin)
 {
     if (req->caller.name != NULL)

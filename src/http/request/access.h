@@ -58,8 +58,6 @@ MUST_USE enum err access_check_selection(struct request *req, const struct selec
 /* For a delete job that a limited token starts: sets selection->token_prefix to the channel prefix of the grant that
  * covers the selection. */
 void access_set_token_prefix(const struct request *req, struct selection *selection);
-/* Returns the caller's reach (base/retention.h) in the channel of the path, by the roles of the route. */
-uint32_t access_reach(const struct request *req);
 /* Sets the field `operator` of a delete to the name of the caller's token, if there is one. That overrides a name in
  * the request, which cannot be trusted. */
 void access_set_operator(const struct request *req, struct delete_origin *origin);

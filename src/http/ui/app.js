@@ -514,7 +514,7 @@ function alarmsPart() {
   return [alarms.length ? leftOut(unreachable) : null, table([
     { name: "Alarm", of: (a) => a.id },
     { name: "Slots", of: (a) => a.diverged_slots.join(", ") },
-    { name: "Since (UTC)", of: (a) => time(a.since) },
+    { name: "Since (UTC)", of: (a) => time(a.raised_at) },
     { name: "Detail", class: "wrap", of: (a) => a.detail },
   ], alarms, unreachable.length ? "The nodes that answered have no alarms." : "No alarms.")];
 }
@@ -848,6 +848,10 @@ function progressOfErasure(erasure) {
   };
 }
 
+function periodOf({ since_timestamp: since, before_timestamp: before }) {
+  return [since && "since " + time(since), before && "before " + time(before)].filter(Boolean).join(", ");
+}
+
 async function erasuresPart() {
   const { erasures, more, unknown } = await ask("/v1/erasures");
   const shown = erasures.sort((a, b) => a.started_at - b.started_at).slice(0, ERASURES_SHOWN);
@@ -858,7 +862,7 @@ async function erasuresPart() {
     unknown ? cutNote(`The list may be incomplete: ${unknown}.`) : null,
     table([
       { name: "Erasure", of: (e) => twoLines(e.id, time(e.started_at) + " UTC") },
-      { name: "Messages", of: (e) => plural(e.message_count, "message") },
+      { name: "Messages", of: (e) => twoLines(plural(e.message_count, "message"), periodOf(e)) },
       { name: "Reason", class: "wrap", of: (e) => twoLines(e.reason || "–", e.operator) },
       { name: "State", of: (e) => stepsOf(progressOfErasure(e)) },
       { name: "Waits for", class: "wrap", of: (e) => waitsCell(progressOfErasure(e)) },
@@ -1119,6 +1123,7 @@ function jobDetail(job, progress) {
   const parts = [];
   if (job.kind === "delete_messages")
     parts.push(plural(progress?.messages ?? job.message_count, "message") + " deleted");
+  if (periodOf(job)) parts.push("only those " + periodOf(job));
   if (!progress && job.detail) parts.push(job.detail);
   if (progress?.waits.length) parts.push("waits for " + progress.waits.join(", "));
   return parts.join("; ");

@@ -95,7 +95,7 @@ struct channel_limits own_limits(const struct row_channel *row)
     /* Limits that cannot be read may have overridden the rules, so nothing may be deleted then. */
     struct codec codec = codec_reader(row->retention, /* arena */ NULL);
     channel_limits_fields(&codec, &ret);
-    return codec_is_done(&codec) ? ret : (struct channel_limits){.overrides = REACH_ALL};
+    return codec_is_done(&codec) ? ret : (struct channel_limits){.overrides = true};
 }
 
 struct retention limits_in_force(const struct slot *slot, const struct head *head)

@@ -217,6 +217,11 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     if (err != OK)
         return err;
 
+    /* The override was set after this request had read the channel. The request counts as the earlier of the two, and
+     * so its limits are replaced already. */
+    if (set->spares_override && head->exists && own_limits(&head->row).overrides)
+        return OK;
+
     /* Removing the limits of a channel that does not exist must not create it. Setting a limit does create it, in
      * head_put_row. */
     bool has_limits = !channel_limits_are_none(&set->limits);

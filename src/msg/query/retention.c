@@ -721,7 +721,7 @@ static enum err count_rule_in_channels(struct view *view, const struct msg_rules
         struct channel channel = store_iter_channel(iter);
         struct channel_limits limits = own_limits(store_iter_channel_row(iter));
         err = view_move_with_row(view, channel, store_iter_channel_row(iter), why);
-        if (err == OK && !retention_rule_is_overridden(&query->rule, &limits))
+        if (err == OK && !limits.overrides)
             err = count_in_channel(view, query->rule.limits, query->now_ms, ret, why);
         if (channels_read == SCAN_CHECKS_MAX)
             ret->next = (struct channel){channel.type, arena_copy(arena, channel.id)};

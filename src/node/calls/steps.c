@@ -65,11 +65,11 @@ static enum timing_step step_of_applying(const struct group *group)
     return disk_is_parked(group) ? TIMING_DISK_READ : TIMING_DISK_WRITE;
 }
 
-static enum timing_step step_of_stage(const struct group *group, enum waiter_stage stage)
+static enum timing_step step_of_stage(const struct group *group, const struct node_call *call, enum waiter_stage stage)
 {
     switch (stage) {
-    case WAITER_NEW:
-        return TIMING_QUEUE;
+    case WAITER_NEW: /* the call begins again, which is a part of the wait that it had */
+        return call->timing.step;
     case WAITER_LEADERLESS:
     case WAITER_FORWARDED:
     case WAITER_TRANSFER:
@@ -91,7 +91,7 @@ static enum timing_step step_of_stage(const struct group *group, enum waiter_sta
 void waiter_set_stage(struct node *node, struct node_call *call, enum waiter_stage stage)
 {
     const struct group *group = &node->groups[call->slot];
-    enter(group, call, step_of_stage(group, stage), node_now_us(node));
+    enter(group, call, step_of_stage(group, call, stage), node_now_us(node));
     call->priv.stage = (uint8_t)stage;
 }
 

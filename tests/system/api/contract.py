@@ -211,7 +211,8 @@ class Contract:
             "get" if reply.method == "HEAD" else reply.method.lower(), {}
         )
         known = self.document["components"]["schemas"]["Code"]["x-common"] + operation.get("x-errors", [])
-        check(reply.status >= 500 or problem["code"] in known, where, f"x-errors lacks {problem['code']}")
+        is_described = reply.status < 500 and not reply.target.startswith("/ui/")
+        check(not is_described or problem["code"] in known, where, f"x-errors lacks {problem['code']}")
         needed = {401: "www-authenticate", 405: "allow", 503: "retry-after"}.get(reply.status)
         check(needed is None or needed in reply.headers, where, f"lacks the header '{needed}'")
 

@@ -12,8 +12,8 @@ OTHER_NAMES = {"from_seq", "to_seq", "through_seq", "type", "prefix", "timeout",
 # Every fixed part of a path. A verb belongs after a colon, and not in this list.
 NOUNS = set(
     "v1 admin alarms backup blocks certificate changes channels checks cluster compactions config consumers delete-log"
-    " deletes holds jobs leaders livez local log messages metrics nodes openapi.json placement readyz retention slots"
-    " upgrade version".split()
+    " deletes erasures holds jobs leaders livez local log messages metrics nodes openapi.json placement readyz"
+    " retention slots upgrade version".split()
 )
 # The only names whose type depends on their object.
 SEVERAL_TYPES = {
@@ -24,7 +24,7 @@ SEVERAL_TYPES = {
 # The integers that are no counts, apart from those that a suffix or prefix in NO_COUNT explains.
 OTHER_INTEGERS = set(
     "channel_type feature_level from id keep last leader member newest node replaces revision served_by"
-    " since slot status term to".split()
+    " slot status term to".split()
 )
 NO_COUNT = r"(\w+_)?(at|bytes|floor|index|ms|number|seq|timestamp|version)|\w+_(before|after)|max_\w+"
 

@@ -83,3 +83,8 @@ def test_a_period_is_not_the_erasure_of_a_person(daemon):
     verify = f"lethectl certificate verify {file} --keys {keys} --from-uid partly"
     check(lethectl(daemon, verify)[1].startswith("NOT FOR THESE NAMES"))
     equal(lethectl(daemon, f"{verify} --since {day(8)}")[0], 0)
+
+
+def test_a_job_for_recent_messages_forgets_no_channels(daemon):
+    body = {"channel_prefix": "none-", "since": "-1h", "forget_channels": True}
+    check("'since'" in Client(daemon).ask("POST", "/v1/messages:delete", body, expect=400).json["detail"])

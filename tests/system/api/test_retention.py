@@ -234,7 +234,10 @@ def test_tokens_and_rules(_daemon):
 
 def sources(reply):
     """Returns the limits in force, as {name: (value, source, rule)}."""
-    return {name: (one["value"], one["source"], one.get("rule")) for name, one in reply["in_force"].items() if one}
+    limits = reply["in_force"]
+    ret = {one["name"]: (limits[one["name"]], one["source"], one.get("rule")) for one in limits["sources"]}
+    equal(set(ret), {name for name, value in limits.items() if name != "sources" and value is not None})
+    return ret
 
 
 def send_old(client, channel):
@@ -271,6 +274,9 @@ def test_a_channel_can_override_the_rules(daemon):
     check(lethectl(daemon, "lethectl retention reset 61/board </dev/null")[0] != 0, "it did not ask")
     equal(seqs(client.page(kept)), [1, 2, 3])
 
+    code, out, _ = lethectl(daemon, "lethectl retention limit 61/board --max-age 9d --override-rules=false --dry-run")
+    equal((code, out), (0, "would delete 3 messages now\n"))
+
     # A copy keeps the messages too, although the rule is there before they arrive.
     exported = lethectl(daemon, "lethectl export 61/board")[1].splitlines()
     check('"override_rules":true' in exported[0], exported)
@@ -283,8 +289,17 @@ def test_a_channel_can_override_the_rules(daemon):
     client.delete("/v1/retention/month", expect=200)
 
 
-def test_a_tenant_overrides_only_its_own_rules(_daemon):
-    site, path, forever = Guarded(), "/v1/channels/2/shop-eu-1/retention", {"override_rules": True}
+def test_a_repeated_import_adds_an_override(daemon):
+    Client(daemon).fill((62, "board"), 3)
+    copy = "lethectl export 62/board | lethectl import --channel 62/copy"
+    for command in copy, "lethectl retention limit 62/board --override-rules --yes", copy:
+        code, out, err = lethectl(daemon, command)
+        equal(code, 0, out + err)
+    check(Client(daemon).get(path_of((62, "copy")) + "/retention", expect=200).json["override_rules"])
+
+
+def test_a_tenant_neither_makes_nor_ends_an_override(_daemon):
+    site, forever = Guarded(), {"override_rules": True}
     roles = {"all": "read,delete", "shop": "delete@2/shop-", "eu": "delete@2/shop-eu-"}
     tokens = {name: make_token("for-" + name, role, site.file) for name, role in roles.items()}
 
@@ -292,19 +307,23 @@ def test_a_tenant_overrides_only_its_own_rules(_daemon):
         return site.ask(None, method, target, body, expect, token=tokens[who]).json
 
     with site:
+        path = "/v1/channels/2/shop-eu-1/retention"
         ask("shop", "PUT", "/v1/retention/shop", {"channel_type": 2, "channel_prefix": "shop-", "max_age": "7d"})
         equal(sources(ask("eu", "GET", path)), {"max_age": ("7d", "rule", None)})
-        ask("eu", "PUT", path, forever, expect=403)
-        equal(sources(ask("shop", "PUT", path, forever)), {})
-        ask("eu", "DELETE", path, expect=403)
-
-        # A rule of the operator wins, also if it comes later and has the tenant's own prefix.
-        ask("all", "PUT", "/v1/retention/law", {"channel_type": 2, "channel_prefix": "shop-eu-", "max_age": "365d"})
-        equal(sources(ask("shop", "GET", path)), {"max_age": ("365d", "rule", "law")})
-        ask("shop", "PUT", path, {**forever, "max_age": "366d"}, expect=403)
-        reply = ask("shop", "PUT", path, {**forever, "max_age": "90d"})
-        equal(sources(reply), {"max_age": ("90d", "channel", None)})
-
+        ask("shop", "PUT", path, forever, expect=403)
         equal(sources(ask("all", "PUT", path, forever)), {})
         ask("shop", "PUT", path, {"override_rules": False, "max_age": "1d"}, expect=403)
         ask("shop", "DELETE", path, expect=403)
+
+        # In either order of the two requests, the override stays.
+        with concurrent.futures.ThreadPoolExecutor(2) as pool:
+            for number in range(40):
+                path = f"/v1/channels/2/shop-{number}/retention"
+                requests = [("all", forever), ("shop", {"max_messages": 9})]
+                for sent in [pool.submit(put, site.daemon, path, body, tokens[who]) for who, body in requests]:
+                    check(sent.result() in (200, 403))
+                check(ask("all", "GET", path)["override_rules"], path)
+
+
+def put(daemon, path, body, token):
+    return daemon.ask("PUT", path, body, headers={"Authorization": f"Bearer {token}"}).status

@@ -451,8 +451,8 @@ def test_a_channel_is_kept_longer_than_its_rule(_nodes, call):
     name = f"kept-{call.name}"
     room = f"12/{name}"
     call("set_rule", name, prefix=room, max_messages=2)
-    of_the_rule = {"value": 2, "source": "rule", "rule": name}
-    equal(call("set_retention", room, max_messages=9)["in_force"]["max_messages"], of_the_rule)
+    of_the_rule = [{"name": "max_messages", "source": "rule", "rule": name}]
+    equal(call("set_retention", room, max_messages=9)["in_force"]["sources"], of_the_rule)
     equal(call("set_retention", room, override_rules=True)["in_force"]["max_messages"], None)
     call.fill(room, 5)
     equal(call.error("set_retention", room, max_messages=9)[0], "Conflict")
@@ -460,7 +460,7 @@ def test_a_channel_is_kept_longer_than_its_rule(_nodes, call):
     equal(call("remove_retention", room, dry_run=True)["message_count"], 3)
     equal((call("retention", room)["override_rules"], len(call("history", room))), (True, 5))
 
-    equal(call("remove_retention", room)["in_force"]["max_messages"], of_the_rule)
+    equal(call("remove_retention", room)["in_force"]["sources"], of_the_rule)
     wait_until(lambda: payloads(call("history", room)) == [4, 5], 60, "the rule applies again")
     call("remove_rule", name)
 

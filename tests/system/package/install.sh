@@ -159,8 +159,9 @@ plan_with_rocksdb() {
     MAKEFLAGS='' PKG_CONFIG_PATH=$temp/pkgconfig make --dry-run BUILD="$temp/build" "$temp/build/src/store/rocks.o" "$@" 2>&1
 }
 
-# The command of the README, which each refusal must name.
-docker_demo=$(grep '^    docker build --target demo ' README.md)
+# The command that tests/system/docker/demo.py runs, and that each refusal must name.
+docker_demo=$(sed -n 's/^DOCKER_DEMO = "\(.*\)".*/    \1/p' tests/system/docker/demo.py)
+[ -n "$docker_demo" ]
 
 refuses_untested_rocksdb() {
     for version in 6.11 7.7 9.12 10.10; do

@@ -218,7 +218,7 @@ def total(nodes, name, labels=""):
 # Keywords of PromQL. All other words are metric names.
 WORDS = set(
     """sum by rate increase histogram_quantile max min count changes time or and unless offset on
-without predict_linear last_over_time le bool group_left""".split()
+without predict_linear last_over_time le bool group_left scalar topk""".split()
 )
 
 
@@ -283,6 +283,9 @@ def test_use_adds_no_series():
         daemon.ask("DELETE", room + "/1", expect=200)
         daemon.ask("GET", "/v1/cluster", expect=200)
         added = {name for name in series(daemon) - fresh if "{" in name}  # a gauge without labels may have been unknown
+
+    # The rare routes get their histogram when they are used, because each has many series.
+    added = {name for name in added if not re.match(r'lethe_http_request_seconds_\w+\{operation="other"', name)}
     check(not added, f"new series: {added}")
 
 

@@ -309,7 +309,7 @@ def test_alarm(nodes, browser):
     """An alarm is listed with the members that the contract gives it."""
     open_fast(nodes, browser, "overview")
     schemas = call(nodes, "GET", "/openapi.json")["components"]["schemas"]
-    alarm = {"id": "2-diverged", "kind": "diverged", "node": 2, "active": True, "since": 1, "last": 1, "count": 1}
+    alarm = {"id": "2-diverged", "kind": "diverged", "node": 2, "active": True, "raised_at": 1, "last": 1, "count": 1}
     alarm |= {"diverged_slots": [5, 9], "detail": "the replicas differ"}
     check(alarm.keys() == schemas["Alarm"]["properties"].keys(), schemas["Alarm"])
     browser.run("window.change = (path, body) => path === '/v1/alarms' && body.alarms.push(arguments[0])", alarm)

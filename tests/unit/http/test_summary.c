@@ -16,7 +16,7 @@ struct picture {
     const char *summary;
 };
 
-static void count_slots(const char *text, struct slot_census *census)
+static void count_slots(const char *text, const struct reports *reports, struct slot_census *census)
 {
     for (; *text != '\0'; text++) {
         char letter = *text;
@@ -26,7 +26,7 @@ static void count_slots(const char *text, struct slot_census *census)
         while (letter == '[' && *++text != ']')
             slot.replicas[slot.replicas_count++] =
                 (struct node_replica){.node = (node_id)(*text - '0'), .state = NODE_REPLICATE, .is_needed = true};
-        summary_count_slot(census, &slot, /* is_leader_view */ strchr("LS", letter) == NULL);
+        summary_count_slot(census, reports, &slot, /* is_leader_view */ strchr("LS", letter) == NULL);
     }
 }
 
@@ -48,7 +48,7 @@ static void check_summary(const struct picture *picture)
     }
 
     struct slot_census census = {0};
-    count_slots(picture->slots, &census);
+    count_slots(picture->slots, &reports, &census);
     json_t *health = summary_of_cluster(&census, &reports);
     ck_assert_str_eq(jtree_get_text(health, "summary", ""), picture->summary);
     ck_assert_msg(jtree_get_bool(health, "serving", false) == picture->is_serving, "%s", picture->summary);
@@ -65,8 +65,11 @@ START_TEST(each_fault_has_one_clause)
         {"..D", "[12][12]", true, false, "Serving. Node 3 is down; one more failure stops 2 slots."},
         {"....D", "[12][13].", true, false, "Serving. Node 5 is down; one more failure stops up to 2 slots."},
         {"....D", "MM", true, false, "Serving. Node 5 is down."},
-        {"..S", ".S", true, false, "Serving. Node 3 does not answer."},
-        {"...", ".S", true, false, "Serving. The leader does not answer in 1 slot."},
+        {"..S", "..", true, false, "Serving. Node 3 does not answer."},
+        {".SS", ".S", false, false,
+         "Partly serving: the leader or the majority does not answer in 1 of 2 slots. Nodes 2 and 3 do not answer."},
+        {".DD", "[123]L", false, false,
+         "Not serving: no slot has a leader and a majority that answer. Node 1 cannot reach nodes 2 and 3."},
         {".GU", "..", true, false, "Serving. Node 2 is degraded; node 3 is not ready."},
         {"...", "MM.", true, false, "Serving. A replica is missing or behind in 2 slots."},
         {"..F", "..", true, false, "Serving. The alarm nospace is raised."},

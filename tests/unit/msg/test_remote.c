@@ -268,7 +268,7 @@ static const struct msg_channel channels[] = {
      .limits.own.max_age_ms = 10,
      .limits.own.max_messages = 11,
      .limits.own.max_bytes = 12,
-     .limits.overrides = REACH_MAX,
+     .limits.overrides = true,
      .applied_index = 13},
     {.last_seq = 0},
 };

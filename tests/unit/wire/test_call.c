@@ -88,6 +88,8 @@ static enum err err_of_slug(const char *slug)
     buf_put_varint(&buf, 0);
     buf_put_varint(&buf, 0);
     buf_put_varint(&buf, 0);
+    for (int step = 0; step < TIMING_STEPS; step++)
+        buf_put_varint(&buf, 0);
     ck_assert_int_eq(call_decode_response(buf_bytes(&buf), &response, NULL), OK);
     buf_done(&buf);
     return response.err;

@@ -93,7 +93,7 @@ static void write_set_retention(struct buf *buf)
     command.set_retention.channel = (struct channel){9, bytes_of_string("room")};
     command.set_retention.limits.own.max_age_ms = 1000;
     command.set_retention.limits.own.max_bytes = 1 << 20;
-    command.set_retention.limits.overrides = REACH_ALL;
+    command.set_retention.limits.overrides = true;
     put_command(buf, &command);
 }
 
@@ -371,7 +371,8 @@ static const struct sample {
     {"dedup_generation", write_dedup_generation, probe_command, "0103000089127721050000000000000080b89929"},
     {"raise_floor", write_raise_floor, probe_command, "01040000181522db0000000000000000e80700"},
     {"check", write_check, probe_command, "01050000d7adff3000000000000000004d"},
-    {"set_retention", write_set_retention, probe_command, "01060000bd0b0a9800000000000000000904726f6f6de8070080804001"},
+    {"set_retention", write_set_retention, probe_command,
+     "01060000bd0b0a9800000000000000000904726f6f6de807008080400100"},
     {"config", write_config, probe_config, "019b9f9fc90301020302010201ac020102"},
     {"packets", write_packets, probe_known_frames,
      "4c45544801030000b3000000f0f53dfd0d001101440102050908e8076511026701020509010608e8"

@@ -336,7 +336,8 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->set_retention.limits.own.max_age_ms = gen_number(rng);
         ret->set_retention.limits.own.max_messages = gen_number(rng);
         ret->set_retention.limits.own.max_bytes = gen_number(rng);
-        ret->set_retention.limits.overrides = (uint32_t)rng_below(rng, REACH_MAX + 1);
+        ret->set_retention.limits.overrides = rng_below(rng, 2) != 0;
+        ret->set_retention.spares_override = rng_below(rng, 2) != 0;
     }
 }
 
@@ -691,6 +692,7 @@ bool same_command(const struct command *a, const struct command *b)
                (a->forget.users_count == 0 || bytes_is_equal(a->forget.users[0], b->forget.users[0]));
     default:
         return channel_is_equal(a->set_retention.channel, b->set_retention.channel) &&
+               a->set_retention.spares_override == b->set_retention.spares_override &&
                a->set_retention.limits.overrides == b->set_retention.limits.overrides &&
                a->set_retention.limits.own.max_age_ms == b->set_retention.limits.own.max_age_ms &&
                a->set_retention.limits.own.max_messages == b->set_retention.limits.own.max_messages &&

@@ -120,17 +120,18 @@ class Retention(TypedDict):
     message_count: NotRequired[int]  # what a dry run would delete
 
 
-class Limit(TypedDict):
-    value: str | int
+class LimitSource(TypedDict):
+    name: str  # of the limit, such as "max_age"
     source: Literal["channel", "rule"]
     rule: NotRequired[str]  # its name
 
 
 class LimitsInForce(TypedDict):
-    max_age: Limit | None
-    max_messages: Limit | None
-    max_bytes: Limit | None
-    max_idle: Limit | None
+    max_age: str | None
+    max_messages: int | None
+    max_bytes: int | None
+    max_idle: str | None
+    sources: list[LimitSource]
 
 
 class ChannelRetention(Retention):

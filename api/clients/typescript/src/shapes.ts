@@ -171,17 +171,26 @@ export interface Retention {
   message_count?: number;
 }
 
-export interface Limit {
-  value: string | number;
+export interface LimitSource {
+  /** The limit, such as "max_age". */
+  name: string;
   source: "channel" | "rule";
   /** Its name. */
   rule?: string;
 }
 
+export interface LimitsInForce {
+  max_age: string | null;
+  max_messages: number | null;
+  max_bytes: number | null;
+  max_idle: string | null;
+  sources: LimitSource[];
+}
+
 export interface ChannelRetention extends Retention {
   /** Only the channel's own limits apply. */
   override_rules: boolean;
-  in_force: Record<"max_age" | "max_messages" | "max_bytes" | "max_idle", Limit | null>;
+  in_force: LimitsInForce;
   /** Whether a legal hold suspends the limits. Not in lists. */
   held?: boolean;
 }
