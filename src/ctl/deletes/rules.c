@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commands `retention list`, `set` and `remove` for rules, and `show`, `limit` and `reset` for one channel. */
+#include <string.h>
+
 #include "client/url.h"
 #include "ctl/deletes/named.h"
 

@@ -372,7 +372,7 @@ static const struct sample {
     {"raise_floor", write_raise_floor, probe_command, "01040000181522db0000000000000000e80700"},
     {"check", write_check, probe_command, "01050000d7adff3000000000000000004d"},
     {"set_retention", write_set_retention, probe_command,
-     "01060000bd0b0a9800000000000000000904726f6f6de807008080400100"},
+     "0106000020d84f8400000000000000000904726f6f6de807008080400100"},
     {"config", write_config, probe_config, "019b9f9fc90301020302010201ac020102"},
     {"packets", write_packets, probe_known_frames,
      "4c45544801030000b3000000f0f53dfd0d001101440102050908e8076511026701020509010608e8"
