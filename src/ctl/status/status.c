@@ -127,6 +127,15 @@ static void append_log_sums(const json_t *root, struct buf *out)
                client_plural(deletes, "delete record").text, client_plural(channels, "channel").text);
 }
 
+/* Appends the line "replicas": how many are up in the slot that has the fewest, and how many a slot should have. */
+static void append_replicas_line(const json_t *cluster, struct buf *out)
+{
+    const json_t *copies = json_object_get(cluster, "copies");
+    uint64_t up = jtree_get_u64(copies, "up_count", 0), wanted = jtree_get_u64(copies, "wanted_count", 0);
+    buf_printf(out, "replicas  %" PRIu64 " of %" PRIu64 " up in %s\n", up, wanted,
+               up < wanted ? "the weakest slot" : "every slot");
+}
+
 static void append_backup_age(const json_t *backup, struct buf *out)
 {
     char time[CLOCK_TEXT_SIZE];
@@ -368,12 +377,10 @@ static void append_overview(const struct overview *overview, struct buf *out)
     clock_format(clock_wall_ms(), time);
 
     client_append_printable(bytes_of_string(summary_of(overview)), out);
-    uint64_t replicas = jtree_get_u64(json_object_get(overview->cluster, "copies"), "wanted_count", 0);
-    buf_printf(out, "\n\ncluster   %s, version %s, %s with %s each, at %s\n",
-               jtree_get_text(overview->cluster, "cluster_name", "-"),
-               jtree_get_text(overview->cluster, "version", "-"),
-               client_plural(jtree_get_u64(overview->cluster, "slot_count", 0), "slot").text,
-               client_plural(replicas, "replica").text, time);
+    buf_printf(out, "\n\ncluster   %s, version %s, at %s\n", jtree_get_text(overview->cluster, "cluster_name", "-"),
+               jtree_get_text(overview->cluster, "version", "-"), time);
+    buf_printf(out, "slots     %" PRIu64 "\n", jtree_get_u64(overview->cluster, "slot_count", 0));
+    append_replicas_line(overview->cluster, out);
     append_backup(overview->cluster, out);
     append_log_sums(overview->slots, out);
     append_alarms_or_jobs("alarms", overview->alarms_status, overview->alarms, /* state */ NULL, out);

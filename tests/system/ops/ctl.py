@@ -169,7 +169,7 @@ def test_status(cluster):
 
     def is_healthy():  # a node that pauses counts as down for a moment
         out = good(cluster, "status", nodes=[3])
-        check(out.startswith("Serving. All 3 nodes are healthy.\n") and "64 slots with 3 replicas each" in out, out)
+        check(out.startswith("Serving. All 3 nodes are healthy.\n") and "3 of 3 up in every slot" in out, out)
         shown = json.loads(good(cluster, "status", "-o", "json"))
         check(shown["healthy"] and [n["id"] for n in shown["nodes"]] == [1, 2, 3], str(shown))
         return good(cluster, "status", "--watch=200ms", "--count", "2")

@@ -102,7 +102,7 @@ def grow(site):
         erase(site, "meanwhile")
 
     text = retry(lambda: site.as_you("lethectl check; lethectl status"), PATIENCE, "the checks of step 5 succeed")
-    check("64 equal on all replicas" in text and "All 3 nodes are healthy" in text and "3 replicas each" in text, text)
+    check("64 equal on all replicas" in text and "3 of 3 up in every slot" in text, text)
     check_messages(site)
     wait_for_token(site, "app-1", 200)
     equal(settings(site), before, "the rules, holds and consumers")

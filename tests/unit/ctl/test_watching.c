@@ -35,8 +35,9 @@ START_TEST(test_status)
 {
     struct probe well = {.rows = {WELL, SLOTS, NO_ALARMS}};
     ck_assert_int_eq(PROBE(&well, "status"), CTL_OK);
-    ck_assert_ptr_eq(strstr(well.out, "All is well.\n\ncluster   c, version 9, 1 slot with 1 replica each"), well.out);
-    ck_assert(probe_said(&well, "backup    2 h 1 m ago, at 1970-01-02T00:00:00.000Z\n"
+    ck_assert_ptr_eq(strstr(well.out, "All is well.\n\ncluster   c, version 9, at "), well.out);
+    ck_assert(probe_said(&well, "slots     1\nreplicas  1 of 1 up in every slot\n"
+                                "backup    2 h 1 m ago, at 1970-01-02T00:00:00.000Z\n"
                                 "          last full backup 3 h 1 m ago, at 1970-01-01T23:00:00.000Z\n"
                                 "logs      1,234 entries in 2.0 KiB; 5 delete records; 3 channels\n"
                                 "alarms    none\n"));
