@@ -23,7 +23,7 @@ import tempfile
 import time
 
 from tests.lib import BUILD, LETHED, Runner, Skip
-from tests.lib.context import Context, name_of
+from tests.lib.context import Context, elapse, name_of
 
 from . import cases
 
@@ -130,7 +130,7 @@ def run_beside(runner, tests_chosen, options):
                 words = [sys.executable, "-m", __spec__.name, "--only", name_of(left.pop()), *common]
                 process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
                 running[process] = output
-            time.sleep(0.05)
+            elapse(0.05)
             for process in [each for each in running if each.poll() is not None]:
                 with running.pop(process) as output:
                     output.seek(0)

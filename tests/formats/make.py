@@ -15,7 +15,7 @@ import tempfile
 import time
 from urllib.parse import urlencode
 
-from tests.lib import BUILD, PATIENCE, ROOT, check, equal, retry, run, wait_job, wait_until
+from tests.lib import BUILD, PATIENCE, ROOT, check, elapse, equal, retry, run, wait_job, wait_until
 from tests.lib.history import slot_of
 
 from . import promises
@@ -202,7 +202,7 @@ def sweep(cluster):
         erasure["deadline"] = "25h" if erasure.get("deadline", "24h") == "24h" else "24h"
         node.write_config()
         node.reload("configuration reloaded")
-    time.sleep(3)  # no request shows a sweep
+    elapse(3)  # no request shows a sweep
 
 
 def record(node, questions):

@@ -15,7 +15,7 @@ import threading
 import time
 import zlib
 
-from tests.lib import NO_REPLY, PATIENCE, Cluster, Failure, check, equal, free_port, wait_until
+from tests.lib import NO_REPLY, PATIENCE, Cluster, Failure, check, elapse, equal, free_port, wait_until
 
 from .live_lib import Tester
 from .live_peer import DIGESTS, HEARTBEATS, HELLO, INSTALL, PACKETS, PING, REQUEST, RESPONSE, bodies, crc32c, frame
@@ -248,7 +248,7 @@ class Trial:
         request, _, before = self.repeat_request()
         name, data, words = damages(rng, request)[at]
         garbage = self.cluster.metric(self.node, "peer_garbage_total")
-        time.sleep(max(0.0, self.lost_s + QUIET_S - time.monotonic()))
+        elapse(self.lost_s + QUIET_S - time.monotonic())
         log_at = len(self.node.log_text())
         link = self.relay.link()
         link.send(data + request)

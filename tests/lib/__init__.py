@@ -1,7 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
 """The package of all Python suites and benchmarks. These are the names that they share; the other modules are for the
 cluster tests. See tests/README.md."""
-from .checks import NO_REPLY, PATIENCE, Failure, Skip, check, equal, happens, retry, seconds_until, wait_until
+from .checks import (
+    NO_REPLY,
+    PATIENCE,
+    Failure,
+    Skip,
+    check,
+    elapse,
+    equal,
+    happens,
+    retry,
+    seconds_until,
+    stays,
+    wait_until,
+)
 from .cluster import STEADY, Cluster, TemporaryCluster
 from .daemon import Daemon, Node
 from .model import pairs_of, spans
@@ -33,6 +46,7 @@ __all__ = [
     "ask",
     "background",
     "check",
+    "elapse",
     "equal",
     "free_port",
     "happens",
@@ -41,6 +55,7 @@ __all__ = [
     "run",
     "seconds_until",
     "spans",
+    "stays",
     "tests_in",
     "wait_job",
     "wait_until",

@@ -60,6 +60,17 @@ def happens(condition, timeout, pause=0.1):
         return False
 
 
+def stays(condition, seconds, text, pause=0.2):
+    """Shows that nothing happens: fails as soon as condition() is false during this time. text says what must hold."""
+    check(not happens(lambda: not condition(), seconds, pause), f"expected for {seconds:g} s: {text}")
+
+
+def elapse(seconds):
+    """Lets time pass where it is an input of the test: the length of a fault, a random moment, an age, or the pace of
+    a client. No check may rely on work that other processes have done meanwhile."""
+    time.sleep(max(0, seconds))
+
+
 def seconds_until(*arguments, **options):
     """Returns how long wait_until took."""
     begun = time.monotonic()

@@ -9,17 +9,18 @@ import time
 from . import checkers, counters
 from .checks import PATIENCE, Failure
 from .checks import check as expect
-from .checks import seconds_until, wait_until
+from .checks import elapse, seconds_until, stays, wait_until
 from .client import Client, answered
 from .cluster import ABSENT, Cluster
 from .daemon import FOR_FAULTS, SLOW_ALARMS, Node
 from .dump import dump
-from .history import History, now, slot_of
+from .history import History, now, outcome, slot_of
 from .workload import Load
 
-__all__ = ["PATIENCE", "Context", "expect", "name_of", "seconds_until", "wait_until"]
+__all__ = ["PATIENCE", "Context", "elapse", "expect", "name_of", "seconds_until", "stays", "wait_until"]
 FINDINGS_SHOWN = 12
 EXTRA_ROUNDS = 10
+LEAST_WRITES_PER_S = 5  # a tenth of the slowest load
 
 
 def name_of(test):
@@ -74,6 +75,17 @@ class Context:
         self.loads.append(made)
         self.loads_made += 1
         return made.start()
+
+    def traffic(self, seconds):
+        """Lets the loads run for this time, and on a slow machine until they have written enough for it."""
+        begun, wanted = len(self.history.records), max(1, seconds * LEAST_WRITES_PER_S)
+
+        def have_written():
+            new = self.history.records[begun:]
+            return sum(one["op"] != "read" and outcome(one["status"]) == "done" for one in new) >= wanted
+
+        elapse(seconds)
+        wait_until(have_written, seconds + PATIENCE, f"the loads complete {wanted:.0f} writes")
 
     def client(self, cluster, name="probe", timeout=8):
         return Client(self.history, name, cluster.slot_count, timeout)

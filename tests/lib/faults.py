@@ -10,7 +10,7 @@ import struct
 import subprocess
 import time
 
-from .checks import Failure, Skip, retry, wait_until
+from .checks import PATIENCE, Failure, Skip, retry, wait_until
 from .programs import LIBC, run
 
 
@@ -260,7 +260,7 @@ class PowerDisk:
         self.mount()
 
     def unmount(self):
-        retry(lambda: run(["umount", self.directory]), 5, f"{self.directory} is unmounted")
+        retry(lambda: run(["umount", self.directory]), PATIENCE, f"{self.directory} is unmounted")
         self.is_mounted = False
 
     def close(self):

@@ -22,7 +22,7 @@ def refuse(node, method, path, body, statuses, words):
         reply = ask(node, method, path, body)
         return reply if reply[1].get("code") != "config_pending" or reply[0] != 503 else None
 
-    status, document = wait_until(final_reply, 20, f"a reply to {method} {path}")
+    status, document = wait_until(final_reply, PATIENCE, f"a reply to {method} {path}")
     text = document.get("detail", "")
     expect(
         status in statuses and all(word in text for word in words),

@@ -2,7 +2,7 @@
 """A node aborts at the failpoints that the test failpoints does not reach: while it removes uncommitted
 entries from its log, creates its data directory, or deletes slots that were moved away.
 The next start completes the work or begins again. Nothing incomplete is used."""
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, wait_until
 from tests.lib.history import slot_of
 from tests.lib.members import add, insist, make_joiner, wait_done
 
@@ -29,7 +29,7 @@ def overwritten(context, cluster):
     """A send that only reached the log of an isolated leader is removed from it after other nodes have led."""
     client = context.client(cluster, "alone", timeout=2)
     leader = cluster.leader(slot_of(CHANNEL[1], cluster.slot_count))
-    wait_until(lambda: client.append(leader, CHANNEL)["status"] == 201, 15, "the first send succeeds")
+    wait_until(lambda: client.append(leader, CHANNEL)["status"] == 201, PATIENCE, "the first send succeeds")
     others = cluster.others(leader)
     for node in others:
         node.kill()
@@ -37,10 +37,10 @@ def overwritten(context, cluster):
     expect(lost["status"] != 201, "an isolated leader accepted a send")
     leader.kill()
     cluster.start(others)
-    wait_until(lambda: client.append(others[0], CHANNEL)["status"] == 201, 15, "the others accept sends")
+    wait_until(lambda: client.append(others[0], CHANNEL)["status"] == 201, PATIENCE, "the others accept sends")
     leader.start(fail=TRUNCATION[0] + ":abort")
     ends_there(leader, TRUNCATION[0], 20)
-    leader.start().wait_ready(30)
+    leader.start().wait_ready()
     cluster.settle()
 
 
@@ -58,7 +58,7 @@ def gives_up(context, cluster, node):
     """A drained node aborts while it deletes a slot. The next start deletes all of its slots."""
     for name in LEAVING:
         node.kill()
-        node.start(fail=name + ":abort").wait_ready(30)
+        node.start(fail=name + ":abort").wait_ready()
         insist(context, cluster, "POST", f"/v1/admin/nodes/{node.id}:drain", {})
         ends_there(node, name, 60)
         node.start()

@@ -3,7 +3,7 @@
 a majority serves, and everything recovers with the links."""
 import time
 
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 
 TITLE = "blocked, slow, lossy and half-open links"
 CI_SECONDS = 0
@@ -36,7 +36,7 @@ def run(context):
         rules = RULES[turns % len(RULES)]
         for link in context.random.sample(links, context.random.choice([1, 1, 2, 3])):
             cluster.proxy.fault(*link, **rules)
-        time.sleep(context.random.uniform(2, 6))
+        elapse(context.random.uniform(2, 6))
         for node in cluster.nodes:
             expect(node.get("/livez")[0] == 200, f"node {node.id} does not reply with {rules}")
             expect(resident_kib(node) < MEMORY_MAX_KIB, f"node {node.id} uses {resident_kib(node)} KiB with {rules}")
@@ -44,7 +44,7 @@ def run(context):
         for node in cluster.nodes:
             wait_until(
                 lambda n=node: client.append(n, (2, "links"))["status"] == 201,
-                20,
+                PATIENCE,
                 f"node {node.id} accepts sends after {rules}",
             )
         turns += 1

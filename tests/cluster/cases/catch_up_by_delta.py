@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Messages 100 to 200 are deleted while node 3 is down, and the log entry of the delete is removed before it
 returns. Node 3 catches up without a full copy and never shows these messages again."""
-import time
 
 from tests.lib.context import PATIENCE, expect, seconds_until, wait_until
 
@@ -45,7 +44,7 @@ def run(context):
 
     wait_until(compacted, 60, "the log entry of the delete is removed", pause=0.01)
     context.load(cluster, senders=2, deleters=2, rate=100)
-    time.sleep(context.seconds / 8)
+    context.traffic(context.seconds / 8)
     third.start().wait_ready()
     reads = []
 
@@ -57,7 +56,7 @@ def run(context):
     mine = reads[-1]
     shown = [m[0] for m in mine["messages"]]
     expect(not [seq for seq in shown if 100 <= seq <= 200], f"node 3 shows deleted messages: {shown}")
-    time.sleep(context.seconds / 4)
+    context.traffic(context.seconds / 4)
     full = cluster.metric(third, "replica_full_sync_total")
     expect(full == 0, f"{full:.0f} full copies were made")
     text = "".join(node.log_text() for node in cluster.nodes)

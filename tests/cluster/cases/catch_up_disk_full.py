@@ -5,7 +5,7 @@ import time
 
 from tests.lib import faults, happens
 from tests.lib.behind import SNAP, Behind
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 
 TITLE = "node catches up with a full disk, then with a slow one"
 CI_SECONDS = 0
@@ -24,7 +24,7 @@ def one_round(context, cluster, behind, disk):
     behind.leave().miss(full=True)
     leave = context.random.choice([0, 200 << 10, 700 << 10])
     third.start()
-    wait_until(lambda: behind.offered() or not third.is_running(), 30, "a transfer begins")
+    wait_until(lambda: behind.offered() or not third.is_running(), PATIENCE, "a transfer begins")
     disk.fill(leave)
     happens(lambda: not third.is_running() or behind.is_caught_up(), 12, pause=0.2)
     expect(third.is_running(), f"node 3 has ended\n{third.log_tail(15)}")
@@ -41,14 +41,14 @@ def out_of_time(context, cluster, behind):
     third = behind.third
     behind.leave().miss(full=True)
     third.start()
-    wait_until(behind.offered, 30, "a transfer begins", pause=0.02)
+    wait_until(behind.offered, PATIENCE, "a transfer begins", pause=0.02)
     stuck = faults.Strace(third, f"fdatasync,fsync:delay_enter={STUCK_SECONDS}000000")
     context.undo.append(stuck.close)
     before = given_up(behind)
-    time.sleep(STUCK_SECONDS)
+    elapse(STUCK_SECONDS)
     stuck.close()
     third.pause()
-    wait_until(lambda: given_up(behind) > before, 20, "the sender gives up")
+    wait_until(lambda: given_up(behind) > before, PATIENCE, "the sender gives up")
     third.resume()
     behind.wait_whole(60)
     expect("has diverged" not in third.log_text(starts=1), f"node 3 used an incomplete copy\n{third.log_tail(15)}")

@@ -2,7 +2,6 @@
 """Checks the consistency of three nodes under load, started on any of them: all replicas are equal. With one
 node down, each slot is reported as not checked, with the node and the reason. When the node is back, all
 are equal again."""
-import time
 
 from tests.lib import happens, wait_job
 from tests.lib.context import PATIENCE, expect, wait_until
@@ -39,7 +38,7 @@ def check_all(node, down=()):
 def run(context):
     cluster = context.cluster(3).start()
     context.load(cluster, senders=2, deleters=2, rate=200)
-    time.sleep(context.seconds / 5)
+    context.traffic(context.seconds / 5)
     for node in cluster.nodes:
         items = check_all(node)
         expect(sorted(items) == list(range(cluster.slot_count)), f"slots {sorted(items)}")
@@ -47,7 +46,8 @@ def run(context):
             expect(item["result"] == "ok" and len(item["nodes"]) == 3, f"slot {slot}: {item}")
     third = cluster.node(3)
     third.kill()
-    time.sleep(3)  # until the others have noticed and lead its slots
+    for slot in range(cluster.slot_count):
+        cluster.leader(slot)
     for slot, item in check_all(cluster.node(1), [third]).items():
         away = [one for one in item["nodes"] if one["node"] == 3]
         expect(

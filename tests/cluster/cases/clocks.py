@@ -7,7 +7,7 @@ import json
 import threading
 import time
 
-from tests.lib.context import expect
+from tests.lib.context import elapse, expect
 from tests.lib.preload import Preload
 
 TITLE = "wrong and jumping clocks; a leader paused for 60 s"
@@ -71,11 +71,11 @@ def one_lying(cluster, preloads):
         preload = preloads[cluster.leader(0).id - 1]
         for error_s in (HOUR, -HOUR):
             preload.clock(error_s)
-            time.sleep(4)
+            elapse(4)
         strobe = Strobe([preload])
-        time.sleep(2)
+        elapse(2)
         strobe.stop()
-        time.sleep(2)  # all nodes learn that the clock is right again
+        elapse(2)  # all nodes learn that the clock is right again
         disturbed += (term_of(cluster, 0), link_timeouts(cluster)) != before
     # A timer that used the wall clock would disturb each round. A busy machine can disturb one now and then.
     expect(disturbed < ONE_CLOCK_ROUNDS, "one wrong clock caused an election or the timeout of a link in each round")
@@ -95,11 +95,11 @@ def lying(context, preloads):
     while rounds < 6 or time.monotonic() < end:
         if rounds % 3 == 2:
             strobe = Strobe(preloads if context.random.random() < 0.5 else preloads[:1])
-            time.sleep(3)
+            elapse(3)
             jumps += strobe.stop()
         else:
             cases[rounds % len(cases)]()
-            time.sleep(3)
+            elapse(3)
         rounds += 1
     for preload in preloads:
         preload.clock(0)
@@ -112,7 +112,7 @@ def young_stay(context, cluster, preloads, client):
     young = [client.append(cluster.node(1), YOUNG)["seqs"][0] for _ in range(50)]
     slot = client.read(cluster.node(1), YOUNG, limit=1)["slot"]
     set_age(cluster, YOUNG, "30m")
-    time.sleep(2)
+    elapse(2)
     for _ in range(2):
         wrong = cluster.leader(slot)
         right = cluster.others(wrong)[0]
@@ -120,7 +120,7 @@ def young_stay(context, cluster, preloads, client):
         young += client.append(wrong, YOUNG)["seqs"]
         for leader in (wrong, right, wrong):
             cluster.transfer(slot, leader)
-            time.sleep(LOOKED_S)
+            elapse(LOOKED_S)
             record = client.read(leader, YOUNG, limit=100)
             shown = [m[0] for m in record["messages"]]
             expect(
@@ -143,12 +143,12 @@ def long_sleep(context, cluster, clients):
     end, sent = time.monotonic() + SLEEP_S, 0
     while time.monotonic() < end:
         sent += clients[-1].append(other, CHANNEL)["status"] == 201
-        time.sleep(0.3)
+        elapse(0.3)
     expect(sent > 10, f"the others accepted {sent} sends in {SLEEP_S} s")
     readers = [threading.Thread(target=client.read, args=(leader, CHANNEL)) for client in clients[:-1]]
     for reader in readers:
         reader.start()
-    time.sleep(0.3)
+    elapse(0.3)
     leader.resume()
     for reader in readers:
         reader.join(20)
@@ -170,7 +170,7 @@ def run(context):
     # From now on a majority can be an hour ahead, and messages then expire an hour early. The jumps must not add up.
     set_age(cluster, YOUNG, "90m")
     context.load(cluster, senders=2, deleters=3, retriers=1, rate=150)
-    time.sleep(2)
+    context.traffic(2)
     rounds, jumps = lying(context, preloads)
     sent = long_sleep(context, cluster, clients)
     context.note(

@@ -8,7 +8,7 @@ import shutil
 import time
 
 from tests.lib import checkers, faults, happens
-from tests.lib.context import expect, wait_until
+from tests.lib.context import elapse, expect, wait_until
 from tests.lib.daemon import Failure
 from tests.lib.dump import Refused, dump
 from tests.lib.members import ask
@@ -161,9 +161,9 @@ def one_round(context, cluster, copies, old):
         node.start()
     fate = start_damaged(third, title)
     for node in cluster.nodes[:2]:
-        node.wait_ready(30)
+        node.wait_ready()
     context.load(cluster, senders=1, deleters=3, rate=120)
-    time.sleep(ROUND_S)
+    elapse(ROUND_S)
     check_all_replicas(cluster.node(1))
     if fate == "ran" and not third.is_running():
         ended_well(third, title)
@@ -179,12 +179,12 @@ def run(context):
     cluster = context.cluster(3, settings={"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}).start()
     third = cluster.node(3)
     load = context.load(cluster, senders=3, deleters=2, rate=300)
-    time.sleep(4)
+    context.traffic(4)
     third.kill()
     old = third.data_dir + "-old"
     shutil.copytree(third.data_dir, old)
     third.start().wait_ready()
-    time.sleep(4)
+    context.traffic(4)
     load.stop()
     context.loads.clear()
     cluster.settle()

@@ -11,7 +11,7 @@ import time
 
 from tests.lib import happens
 from tests.lib.behind import SNAP, Behind
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, wait_until
 
 TITLE = "cost of deletes and full copies (prints measurements)"
 CI_SECONDS = 0
@@ -46,7 +46,7 @@ def batches(client, node, channel, count, size=1000):
     for _ in range(count // size):
         wait_until(
             lambda: client.batch(node, channel, size, True)["status"] in (200, 201),
-            20,
+            PATIENCE,
             f"a batch for {channel} is stored",
         )
 
@@ -116,12 +116,12 @@ def beside_a_transfer(context):
     third = behind.third
     behind.leave().miss(full=True)
     load = context.load(cluster, senders=4, rate=120, nodes=behind.staying)
-    time.sleep(2)
+    context.traffic(2)
     begun = len(context.history.records)
-    time.sleep(seconds)
+    context.traffic(seconds)
     without = calls_since(context, begun)
     third.start()
-    wait_until(behind.offered, 30, "a transfer begins")
+    wait_until(behind.offered, PATIENCE, "a transfer begins")
     begun = len(context.history.records)
     happens(lambda: len(behind.modes()) >= cluster.slot_count, seconds)
     beside = calls_since(context, begun)

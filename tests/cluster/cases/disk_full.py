@@ -4,10 +4,9 @@ free. If not a single byte is free, the ballast file is removed, so that deletes
 start. It is created again later. A write that meets a full disk may stop the node, but acknowledged data
 is never lost."""
 import os
-import time
 
 from tests.lib import faults
-from tests.lib.context import expect, seconds_until, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, seconds_until, stays, wait_until
 
 TITLE = "a single node with a full disk"
 CI_SECONDS = 8
@@ -20,39 +19,28 @@ def below_the_soft_mark(context, cluster, client, node, disk, channels):
     disk.fill(16 * MIB)
     spent = seconds_until(
         lambda: client.append(node, (2, "full"))["status"] == 507,
-        10,
+        PATIENCE,
         "sends get 507 when free space is below the soft limit",
     )
     before = client.read(node, (2, channels[0][1]), limit=20)
     expect(before["status"] == 200, f"reads give {before['status']} on a full disk")
     gone = client.delete(node, channels[0], {"keep": 1}, "while full")
     expect(gone["status"] == 200, f"deletes give {gone['status']} {gone['code']} on a full disk")
-    time.sleep(min(5, context.seconds / 4))
+    elapse(min(5, context.seconds / 4))
     disk.empty()
-    wait_until(lambda: client.append(node, (2, "full"))["status"] == 201, 15, "sends work after space was freed")
+    wait_until(lambda: client.append(node, (2, "full"))["status"] == 201, PATIENCE, "sends work after space was freed")
     context.note(f"507 after {spent:.1f} s")
 
 
 def without_a_byte(context, client, node, disk, channels):
-    """With load, a write in the last second before the ballast is removed can stop the node. The next start
-    then removes the ballast."""
     ballast = os.path.join(node.data_dir, "ballast")
     expect(os.path.getsize(ballast) == 24 * MIB, "the ballast file does not have 24 MiB")
     node.pause()  # or it could remove the ballast meanwhile, and the test would fill that space too
     disk.fill(0)
     node.resume()
-    wait_until(
-        lambda: not os.path.exists(ballast) or not node.is_running(),
-        10,
-        "the ballast is removed, or a write has failed",
-    )
-    time.sleep(min(5, context.seconds / 4))
-    if not node.is_running():
-        expect(node.wait_end(5) > 0, f"killed by a signal: {node.process.returncode}")
-        context.note("the node stopped on the full disk")
-        node.start().wait_ready()
-        expect(not os.path.exists(ballast), "a start on a full disk did not remove the ballast")
-    wait_until(lambda: client.append(node, (2, "full"))["status"] == 507, 10, "sends get 507 without free space")
+    wait_until(lambda: not os.path.exists(ballast), PATIENCE, "the ballast is removed")
+    stays(node.is_running, min(5, context.seconds / 4), "the node runs")
+    wait_until(lambda: client.append(node, (2, "full"))["status"] == 507, PATIENCE, "sends get 507 without free space")
     gone = client.delete(node, channels[1], {"keep": 1}, "without free space")
     expect(gone["status"] == 200, f"deletes give {gone['status']} {gone['code']} without free space")
     alarms = node.alarms()
@@ -61,10 +49,12 @@ def without_a_byte(context, client, node, disk, channels):
 
 def comes_back(client, node, disk):
     disk.empty()
-    wait_until(lambda: client.append(node, (2, "full"))["status"] == 201, 15, "sends work after space was freed")
+    wait_until(lambda: client.append(node, (2, "full"))["status"] == 201, PATIENCE, "sends work after space was freed")
     ballast = os.path.join(node.data_dir, "ballast")
     wait_until(
-        lambda: os.path.exists(ballast) and os.path.getsize(ballast) == 24 * MIB, 10, "the ballast is created again"
+        lambda: os.path.exists(ballast) and os.path.getsize(ballast) == 24 * MIB,
+        PATIENCE,
+        "the ballast is created again",
     )
     expect(node.alarms() == [], "the alarm was not cleared")
 
@@ -85,7 +75,7 @@ def run(context):
     node.start().wait_ready()
     client = context.client(cluster)
     load = context.load(cluster, senders=2, deleters=3, rate=200)
-    time.sleep(1)
+    context.traffic(1)
     channels = load.shared.channels
     below_the_soft_mark(context, cluster, client, node, disk, channels)
     without_a_byte(context, client, node, disk, channels)

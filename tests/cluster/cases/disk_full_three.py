@@ -5,7 +5,7 @@ Reads and deletes always work, and sends work again without help."""
 import time
 
 from tests.lib import faults
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, wait_until
 from tests.lib.history import slot_of
 
 TITLE = "full disks of a follower, of a leader and of all nodes"
@@ -29,14 +29,14 @@ def one_round(context, cluster, client, disks, which):
             disks[node.id].fill(16 * MIB)
         return all(n.log_text().count("nearly full") > before[n] for n in low)
 
-    wait_until(is_noticed, 15, "the nodes notice it")
+    wait_until(is_noticed, PATIENCE, "the nodes notice it")
     if which == "all":
-        wait_until(lambda: client.append(low[0], CHANNEL)["status"] == 507, 15, "507 everywhere")
+        wait_until(lambda: client.append(low[0], CHANNEL)["status"] == 507, PATIENCE, "507 everywhere")
     else:
         for node in cluster.nodes:
             wait_until(
                 lambda n=node: client.append(n, CHANNEL)["status"] == 201,
-                30,
+                PATIENCE,
                 f"node {node.id} accepts sends, because others have space ({which})",
             )
     for node in cluster.nodes:
@@ -48,20 +48,20 @@ def one_round(context, cluster, client, disks, which):
             low[0], CHANNEL, {"seqs": [max(1, last)]}, f"full/{which}/{len(context.history.records)}"
         )["status"]
         == 200,
-        15,
+        PATIENCE,
         f"deletes work on a full disk ({which})",
     )
     for node in low:
         disks[node.id].empty()
     wait_until(
         lambda: all(n.log_text().count("has free space again") == n.log_text().count("nearly full") for n in low),
-        15,
+        PATIENCE,
         "the nodes notice the free space",
     )
     for node in cluster.nodes:
         wait_until(
             lambda n=node: client.append(n, CHANNEL)["status"] == 201,
-            15,
+            PATIENCE,
             f"node {node.id} accepts sends after space was freed ({which})",
         )
 
@@ -71,7 +71,7 @@ def run(context):
     disks = {n.id: faults.SmallDisk(context, n.data_dir, 96) for n in cluster.nodes}
     cluster.start()
     client = context.client(cluster)
-    wait_until(lambda: client.append(cluster.node(1), CHANNEL)["status"] == 201, 15, "the first send succeeds")
+    wait_until(lambda: client.append(cluster.node(1), CHANNEL)["status"] == 201, PATIENCE, "the first send succeeds")
     context.load(cluster, senders=2, deleters=3, rate=120)
     end, rounds = time.monotonic() + context.seconds, 0
     while rounds < 3 or time.monotonic() < end:

@@ -4,10 +4,10 @@ connections that others open to it, or with resets. In each case it steps down a
 elections, the others continue, and afterwards the cluster recovers."""
 import time
 
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.netns import DROP, RESET, Network
 
-from .partitions import terms, writes_within
+from .partitions import accept_sends, terms
 
 TITLE = "leaders isolated by dropped or rejected packets, also in one direction only"
 CI_SECONDS = 0
@@ -61,14 +61,14 @@ def one_cut(context, cluster, client, net, way):
     rest = cluster.others(leader)
     title = f"node {leader.id} {way.__name__}"
     way(net, leader.id, [node.id for node in rest])
-    spent = writes_within(cluster, client, rest, title, PATIENCE)
+    spent = accept_sends(cluster, client, rest, title)
     wait_until(
         lambda: all(state["leader"] != leader.id for state in own_views(cluster, leader)),
         PATIENCE,
         f"{title}: it has stepped down in all slots",
     )
     calm = [state["term"] for state in own_views(cluster, leader)]
-    time.sleep(HOLD_S)
+    elapse(HOLD_S)
     later = [state["term"] for state in own_views(cluster, leader)]
     # A node whose messages are lost still learns of the others' elections.
     theirs = [max(views) for views in zip(*([state["term"] for state in own_views(cluster, node)] for node in rest))]
@@ -78,7 +78,7 @@ def one_cut(context, cluster, client, net, way):
         f"{title}: it starts elections that it cannot win: terms {calm} became {later}, others have {theirs}",
     )
     net.heal()
-    writes_within(cluster, client, cluster.nodes, f"{title}, healed", PATIENCE)
+    accept_sends(cluster, client, cluster.nodes, f"{title}, healed")
     after = terms(cluster)
     worst = max(after[slot] - before[slot] for slot in after)
     expect(worst <= TERMS_RISE + slow_disks(cluster) - slow, f"{title}: a term increased by {worst}")

@@ -2,11 +2,10 @@
 """A disk fills until sends get 507, and gets more space, several times. Compactions were off meanwhile, so the first
 one is much larger than usual. It must not begin before it fits. The test needs 3 GiB of memory."""
 import os
-import time
 
 from tests.lib import faults
 from tests.lib.checks import NO_REPLY
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, stays, wait_until
 
 TITLE = "compactions resume only when the first one fits on the disk"
 CI_SECONDS = 0
@@ -23,7 +22,7 @@ def send_until_full(node):
         )
         if status == 507:
             return
-        time.sleep(0.02)  # the node looks at its disk once a second
+        elapse(0.02)  # the node looks at its disk once a second
     expect(False, "the disk does not fill")
 
 
@@ -48,11 +47,11 @@ def run(context):
     # Each round with 520 adds about 380 MiB to level 0, so three of them make its compaction far larger than 700.
     for free in (520, 520, 520, 700):
         send_until_full(node)
-        time.sleep(4)
+        elapse(4)
         wait_for_compactions(cluster, node)
         os.truncate(disk.balloon, os.path.getsize(disk.balloon) + disk.free_bytes() - free * MIB)
-        time.sleep(2)
-    time.sleep(15)  # for a compaction to begin
+        elapse(2)
+    stays(lambda: cluster.metric(node, "rocksdb_background_errors") == 0, 15, "no compaction fails")
     wait_for_compactions(cluster, node)
     tables = cluster.metric(node, "rocksdb_live_sst_bytes")
     expect(tables > disk.free_bytes(), f"a compaction of all {tables:.0f} bytes fits, so nothing was tested")

@@ -19,11 +19,10 @@ import itertools
 import os
 import random
 import threading
-import time
 
 from tests.lib.behind import SNAP
 from tests.lib.checks import NO_REPLY, Failure
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.history import slot_of
 from tests.lib.planted import Searcher, letters, new_secret, pieces_of
 from tests.lib.request import wait_job
@@ -383,7 +382,7 @@ class Campaign:
         """Starts the erasures one after the other, so that they meet purges in all states. Returns their futures."""
 
         def erase(erasure, delay):
-            time.sleep(delay)
+            elapse(delay)
             self.certify(erasure, erasure.erase(), wave)
 
         return [self.pool.submit(erase, erasure, self.context.random.uniform(0, 0.8)) for erasure in erasures]
@@ -399,7 +398,7 @@ class Campaign:
     def kill(self, erasures, wave, victim):
         self.prepare(erasures)
         futures = self.start(erasures, wave)
-        time.sleep(self.context.random.uniform(0.1, 1.2))
+        elapse(self.context.random.uniform(0.1, 1.2))
         victim.kill()
         victim.start()
         return futures
@@ -409,7 +408,7 @@ class Campaign:
         victim.kill()
         self.prepare(erasures)
         futures = self.start(erasures, wave)
-        time.sleep(self.context.random.uniform(0, 1))
+        elapse(self.context.random.uniform(0, 1))
         self.remove_logs()
         victim.start()
         return futures
@@ -428,7 +427,7 @@ class Campaign:
         self.prepare(erasures)
         futures = self.start(erasures, wave)
         for slot in self.context.random.sample(range(SLOTS), SLOTS // 2):
-            time.sleep(0.1)
+            elapse(0.1)
             victim.ask("POST", f"/v1/admin/slots/{slot}:full-sync", {"node": victim.id})
         return futures
 

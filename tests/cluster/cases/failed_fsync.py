@@ -8,7 +8,7 @@ import re
 import time
 
 from tests.lib import faults
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, wait_until
 
 TITLE = "a failed fsync stops the node without a false reply"
 CI_SECONDS = 5
@@ -51,7 +51,7 @@ def acknowledges_nothing(context):
     client = context.client(cluster, "fsync")
     leader = cluster.leader(0)
     follower, away = cluster.others(leader)
-    wait_until(lambda: client.append(leader, (2, "fsync"))["status"] == 201, 15, "the first send succeeds")
+    wait_until(lambda: client.append(leader, (2, "fsync"))["status"] == 201, PATIENCE, "the first send succeeds")
     cluster.settle()
     away.kill()
     strace = faults.Strace(
@@ -61,7 +61,7 @@ def acknowledges_nothing(context):
     )
     context.undo.append(strace.close)
     sent = client.append(leader, (2, "fsync"))
-    code = follower.wait_end(20)
+    code = follower.wait_end()
     strace.close()
     expect(strace.injected() > 0, "no sync of the follower's log failed")
     expect(sent["status"] != 201, "a send was acknowledged that only the leader had synced")
@@ -80,12 +80,12 @@ def run(context):
     end, rounds = time.monotonic() + context.seconds, 0
     while rounds < 3 or time.monotonic() < end:
         what = ("log", "table", "folder")[rounds % 3]
-        time.sleep(context.random.uniform(0.3, 1.0))
+        context.traffic(context.random.uniform(0.3, 1.0))
         strace = aim(context, node, what)
         context.undo.append(strace.close)
         if what != "log":
             press(context, client, node)
-        code = node.wait_end(20)
+        code = node.wait_end()
         strace.close()
         expect(strace.injected() > 0, f"{what}: nothing was injected")
         expect(code == EXIT_FATAL, f"{what}: exited with {code}, not {EXIT_FATAL}")

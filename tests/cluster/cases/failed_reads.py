@@ -6,7 +6,7 @@ import json
 from urllib.parse import urlencode
 
 from tests.lib import faults
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, wait_until
 
 TITLE = "failed disk reads cause errors, never short pages or lists"
 CI_SECONDS = 0
@@ -73,7 +73,7 @@ def run(context):
         met += injected > 0
         codes += answers
         if "internal" in answers:
-            wait_until(lambda: not node.is_running(), 10, "the node stops after a failed read")
+            wait_until(lambda: not node.is_running(), PATIENCE, "the node stops after a failed read")
         if not node.is_running():
             stops += 1
             expect(node.process.returncode == 70, f"exited with {node.process.returncode}")

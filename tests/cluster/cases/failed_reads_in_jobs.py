@@ -7,7 +7,7 @@ import itertools
 import time
 
 from tests.lib import faults, happens
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, wait_until
 
 TITLE = "failed disk reads during a copy, a check or a compaction stop the node"
 CI_SECONDS = 0
@@ -23,7 +23,7 @@ def fill(context, cluster):
         wait_until(
             lambda c=(2, f"inside-{number}"): client.batch(cluster.nodes[number % 3], c, BATCH, True)["status"]
             in (200, 201),
-            20,
+            PATIENCE,
             "a batch is stored",
         )
     cluster.settle()
@@ -34,7 +34,7 @@ def give(victim, request):
     try:
         request()
     except (OSError, http.client.HTTPException):
-        expect(victim.wait_end(20) == EXIT_FATAL, "it does not reply any more, but has not stopped")
+        expect(victim.wait_end() == EXIT_FATAL, "it does not reply any more, but has not stopped")
 
 
 def begin(context, cluster, what):
@@ -66,7 +66,7 @@ def one_round(context, cluster, what):
     strace.close()
     if has_met:
         expect(
-            victim.wait_end(10) == EXIT_FATAL,
+            victim.wait_end() == EXIT_FATAL,
             f"{what}: node {victim.id} ended with {victim.process.returncode}\n{victim.log_tail(12)}",
         )
         expect(

@@ -6,7 +6,7 @@ import time
 
 from tests.lib import daemon
 from tests.lib.behind import SNAP, Behind
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 
 from . import abort_in_jobs
 
@@ -67,7 +67,7 @@ def one_case(context, cluster, behind, case):
     text = f"{name}:{action}:{nth}"
     if name == "receiver.resume":
         behind.third.start(fail="receiver.wrote:abort")
-        wait_until(lambda: not behind.third.is_running() or behind.is_caught_up(), 30, "a first catch-up")
+        wait_until(lambda: not behind.third.is_running() or behind.is_caught_up(), PATIENCE, "a first catch-up")
         behind.third.kill()
     if role == "leader":  # both possible leaders, one after the other
         for node in behind.staying:
@@ -75,7 +75,7 @@ def one_case(context, cluster, behind, case):
             node.start(fail=text)
             wait_until(
                 lambda n=node: n.is_ready() or not all(m.is_running() for m in behind.staying),
-                30,
+                PATIENCE,
                 "the node serves or has stopped",
             )
             if not all(m.is_running() for m in behind.staying):
@@ -89,13 +89,13 @@ def one_case(context, cluster, behind, case):
     while all(n.is_running() for n in armed) and time.monotonic() < end:
         if kind in ("compact", "store"):
             stir(cluster, behind, kind)
-        time.sleep(0.1)
+        elapse(0.1)
     load.stop()
     context.loads.remove(load)
     was_reached = False
     for node in [n for n in armed if n.failed_at() is not None]:
         was_reached = True
-        code = node.wait_end(20)
+        code = node.wait_end()
         wanted = -9 if action == "abort" else EXIT_FATAL
         expect(code == wanted, f"{text}: node {node.id} exited with {code}, not {wanted}\n{node.log_tail(12)}")
     for node in cluster.nodes:  # includes nodes that did not reach the failpoint
@@ -127,7 +127,7 @@ def between_batches(context, cluster, behind):
     for _ in range(BATCHES):
         behind.third.kill()
         behind.third.start(fail=f"store.wrote:abort:{context.random.randint(5, 80)}")
-        expect(behind.third.wait_end(30) == -9, "node 3 does not stop after a batch")
+        expect(behind.third.wait_end() == -9, "node 3 does not stop after a batch")
     behind.third.start()
     behind.wait_whole(90)
     load.stop()

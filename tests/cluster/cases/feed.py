@@ -11,7 +11,7 @@ import time
 
 from tests.lib import JSON, rescue
 from tests.lib.client import channel_path
-from tests.lib.context import Failure, expect, wait_until
+from tests.lib.context import Failure, elapse, expect, wait_until
 from tests.lib.feed import Copy
 from tests.lib.history import slot_of
 
@@ -57,11 +57,11 @@ def with_kills(context, cluster):
         thread.start()
     end, kills = time.monotonic() + context.seconds, 0
     while kills == 0 or time.monotonic() < end:
-        time.sleep(context.random.uniform(0.5, 1.5))
+        context.traffic(context.random.uniform(0.5, 1.5))
         victim = context.random.choice(cluster.nodes)
         victim.kill()
         kills += 1
-        time.sleep(context.random.uniform(0, 1))
+        elapse(context.random.uniform(0, 1))
         victim.start().wait_ready(60)
     load.stop()
     stopping.set()

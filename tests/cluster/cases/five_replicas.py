@@ -6,7 +6,7 @@ import time
 
 from tests.lib import LETHECTL
 from tests.lib import run as run_program
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.members import wait_done
 from tests.lib.rescue import served
 from tests.lib.rows import channel_of
@@ -82,7 +82,7 @@ def run(context):
 
     victims = cluster.holders(0)[:2]
     others = lose(cluster, load, victims)
-    time.sleep(ELECTION_S)
+    elapse(ELECTION_S)
     wait_ready(others)
     bring_back(cluster, load, victims)
 

@@ -10,7 +10,7 @@ import time
 from tests.lib import PATIENCE, happens
 from tests.lib.client import answered, channel_path
 from tests.lib.cluster import ABSENT
-from tests.lib.context import expect, wait_until
+from tests.lib.context import elapse, expect, wait_until
 from tests.lib.history import slot_of
 
 TITLE = "reads through a node without a complete replica equal those at the leader"
@@ -238,7 +238,7 @@ def expect_waiting(cluster, leader, stranger, last):
 
     def reads_nothing():
         before = cluster.metric(stranger, "reads_forwarded_total")
-        time.sleep(0.6)
+        elapse(0.6)
         return (
             cluster.metric(stranger, "http_readers") >= 2
             and cluster.metric(stranger, "reads_forwarded_total") == before

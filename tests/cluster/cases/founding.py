@@ -4,9 +4,8 @@ their own do not join each other. Nodes that are killed during the first start c
 does not disturb the other nodes."""
 import json
 import os
-import time
 
-from tests.lib.context import PATIENCE, expect, seconds_until, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, seconds_until, wait_until
 from tests.lib.daemon import free_port
 from tests.lib.members import wait_done
 
@@ -129,7 +128,7 @@ def an_old_directory_harms_nobody(context):
     for i, node in group.nodes.items():
         os.rename(node.data_dir, kept[i])
     group.start([1, 2, 3])
-    time.sleep(context.random.uniform(0.1, 1.0))
+    elapse(context.random.uniform(0.1, 1.0))
     three.kill()
     group.start([3])
     for node in group.nodes.values():
@@ -140,7 +139,7 @@ def an_old_directory_harms_nobody(context):
     os.rename(kept[3], three.data_dir)
     group.start([3])
     three.wait_ready(path="/livez")
-    time.sleep(1)
+    elapse(1)
     for node in group.start([1, 2]):
         node.wait_ready()
         accepts(node, "y")

@@ -3,9 +3,8 @@
 frames close their link and are counted. Nothing wrong is applied."""
 import os
 import socket
-import time
 
-from tests.lib.context import wait_until
+from tests.lib.context import PATIENCE, elapse, wait_until
 
 TITLE = "flipped bits between nodes, and invalid data on the peer port"
 CI_SECONDS = 0
@@ -38,28 +37,28 @@ def flip_bits(context, cluster):
     """Damages three links for two seconds."""
     for link in context.random.sample(list(cluster.proxy.ports), 3):
         cluster.proxy.fault(*link, flip=context.random.choice([3000, 20000, 100000]))
-    time.sleep(2)
+    elapse(2)
     cluster.proxy.heal()
-    time.sleep(0.5)
+    elapse(0.5)
 
 
 def run(context):
     cluster = context.cluster(3, proxied=True).start()
     client = context.client(cluster)
     context.load(cluster, senders=2, deleters=3, rate=250)
-    time.sleep(1)
+    context.traffic(1)
     before = garbage(cluster)
     for _ in context.repeat(lambda: garbage(cluster) > before, "a link is dropped for damage"):
         flip_bits(context, cluster)
     dropped = garbage(cluster) - before
     # One counter covers both kinds of invalid data, so the strangers come second.
     talk_garbage(context, cluster)
-    wait_until(lambda: garbage(cluster) > before + dropped, 15, "the data of a stranger is counted")
+    wait_until(lambda: garbage(cluster) > before + dropped, PATIENCE, "the data of a stranger is counted")
     flip_bits(context, cluster)  # the links must reconnect while the strangers hold their connections
     for node in cluster.nodes:
         wait_until(
             lambda n=node: client.append(n, (2, "after"))["status"] == 201,
-            15,
+            PATIENCE,
             f"node {node.id} accepts sends after the faults have ended",
         )
     context.note(f"{dropped:.0f} links dropped for damage")

@@ -3,10 +3,9 @@
 to other nodes, and the cable is connected again. The other nodes learn this from resets, or never, as
 behind a firewall that drops resets. This is repeated on all nodes while one of them catches up. The
 catch-up must succeed, and no dead connection may remain."""
-import time
 
 from tests.lib.behind import SNAP, Behind
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.netns import NO_RESETS, Network
 
 TITLE = "half-open connections while a node catches up"
@@ -14,7 +13,6 @@ CI_SECONDS = 0
 SECONDS = 90
 RATE = "8mbit"  # slow enough that a full copy is interrupted several times
 UNPLUGGED_MAX_S = 3  # shorter than the silence after which a node closes a connection
-NOTICED_S = 12
 LINKS_MAX = 8  # of a node: connections to and from two others, for packets and for catch-ups
 BREAKS = 3
 
@@ -26,7 +24,7 @@ def forget_links(context, cluster, net, is_told):
     for other in others:
         net.fault(node.id, other.id, None if is_told else NO_RESETS)
     net.unplug(node.id)
-    time.sleep(context.random.uniform(0, UNPLUGGED_MAX_S))
+    elapse(context.random.uniform(0, UNPLUGGED_MAX_S))
     net.forget(node.id)
     left = sum(len(net.half_open(other.id)) for other in others)
     net.plug(node.id)
@@ -37,7 +35,7 @@ def expect_whole_links(cluster, net):
     """Half-open connections are soon closed, and no node has more connections than it needs."""
     wait_until(
         lambda: not any(net.half_open(node.id) for node in cluster.nodes),
-        NOTICED_S,
+        PATIENCE,
         "half-open connections are closed",
         pause=0.3,
     )
@@ -54,14 +52,16 @@ def one_round(context, cluster, net, behind, full):
     behind.third.start().wait_ready(60)
     left = 0
     for number in range(BREAKS):
-        time.sleep(context.random.uniform(0.5, 2))
+        elapse(context.random.uniform(0.5, 2))
         left += forget_links(context, cluster, net, is_told=number % 2 == 0)
     spent = behind.wait_whole(90)
     expect_whole_links(cluster, net)
     net.heal()
     for node in cluster.nodes:
         wait_until(
-            lambda n=node: behind.client.append(n, (2, "links"))["status"] == 201, 15, f"node {node.id} accepts sends"
+            lambda n=node: behind.client.append(n, (2, "links"))["status"] == 201,
+            PATIENCE,
+            f"node {node.id} accepts sends",
         )
     load.stop()
     return left, spent

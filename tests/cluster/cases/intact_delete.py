@@ -9,7 +9,7 @@ import time
 import zlib
 
 from tests.lib import faults
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, wait_until
 from tests.lib.members import ask
 from tests.lib.rescue import restore
 
@@ -130,7 +130,9 @@ def halted_slot(context):
     wait_until(lambda: "the slot is halted" in node.log_text(1), 60, "the slot halts")
     for path in (SECRET, SECRET + "/1"):
         expect(node.get(path + "?consistency=local")[0] >= 500, f"a halted slot answers {path}")
-    wait_until(lambda: b"halted all slots" in node.get("/readyz?exclude=leaders")[2], 10, "/readyz names the cause")
+    wait_until(
+        lambda: b"halted all slots" in node.get("/readyz?exclude=leaders")[2], PATIENCE, "/readyz names the cause"
+    )
     expect(node.get("/readyz")[0] == 503, "a node whose only slot is halted is ready")
     expect([node.get(path)[0] for path in ("/health", "/livez")] == [503, 200], "the other health checks")
     node.kill()

@@ -2,9 +2,8 @@
 """Invalid admin requests about nodes change nothing, and the error says what to do: ids and addresses in
 use, unknown nodes, a second change during the first, a removal that would cost a quorum, and joining
 nodes that belong to another cluster or have another slot count."""
-import time
 
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, stays, wait_until
 from tests.lib.members import add, ask, insist, make_joiner, placement, refuse, wait_done
 
 TITLE = "invalid admin requests about nodes change nothing"
@@ -44,7 +43,7 @@ def without_quorum(cluster):
     third.kill()
     wait_until(
         lambda: ask(cluster.nodes[0], "DELETE", "/v1/admin/nodes/2?dry_run=1")[0] == 409,
-        20,
+        PATIENCE,
         "node 1 knows that node 3 is down",
     )
     refuse(cluster.nodes[0], "DELETE", "/v1/admin/nodes/2", None, (409,), ["replicas up"])
@@ -57,7 +56,7 @@ def run(context):
     context.load(cluster, senders=1, deleters=2, rate=80)
     for i in range(60):  # enough data for a change to take a while at 64 KiB/s
         client.batch(cluster.nodes[i % 3], (2, f"bulk-{i % 8}"), 60, True)
-    wait_until(lambda: (placement(cluster.nodes[0]) or {}).get("revision"), 20, "the table is written")
+    wait_until(lambda: (placement(cluster.nodes[0]) or {}).get("revision"), PATIENCE, "the table is written")
     begun = placement(cluster.nodes[0])
     senseless(cluster)
     without_quorum(cluster)
@@ -65,12 +64,11 @@ def run(context):
         foreign(context, cluster, 7, id="another"),
         foreign(context, cluster, 8, slot_count=cluster.slot_count * 2),
     ]
-    time.sleep(context.seconds / 3)
+    stays(lambda: not any(node.is_ready() for node in others), context.seconds / 3, "no foreign node is ready")
     for node in others:
-        expect(not node.is_ready(), f"node {node.id} is ready, but does not belong to this cluster")
-        expect(not node.is_running() or "refuse" in node.log_text(1), f"node {node.id} does not log why it was refused")
+        wait_until(lambda n=node: not n.is_running() or "refuse" in n.log_text(1), PATIENCE, "it logs the refusal")
         node.kill()
-    wait_until(lambda: placement(cluster.nodes[0]) is not None, 20, "the placement is available")
+    wait_until(lambda: placement(cluster.nodes[0]) is not None, PATIENCE, "the placement is available")
     now = placement(cluster.nodes[0])
     expect(
         (now["revision"], now["nodes"]) == (begun["revision"], begun["nodes"]), f"something was changed: {begun} {now}"

@@ -13,11 +13,11 @@ def run(context):
     context.load(cluster, senders=2, deleters=3, retriers=1, clearers=1, rate=300)
     end, rounds, slowest = time.monotonic() + context.seconds, 0, 0.0
     while rounds < 2 or time.monotonic() < end:
-        time.sleep(context.random.uniform(0.5, 2.5))
+        context.traffic(context.random.uniform(0.5, 2.5))
         for node in cluster.nodes:
             node.process.kill()
         for node in cluster.nodes:
-            node.wait_end(10)
+            node.wait_end()
         begun = time.monotonic()
         cluster.start()
         slowest = max(slowest, time.monotonic() - begun)

@@ -2,7 +2,7 @@
 """kill -9 of any or all nodes, every 1 to 5 seconds, under load."""
 import time
 
-from tests.lib.context import PATIENCE, expect
+from tests.lib.context import PATIENCE, elapse, expect
 
 TITLE = "some or all of three nodes are killed every 1 to 5 s"
 CI_SECONDS = 15
@@ -21,11 +21,11 @@ def run(context):
     end, kills = time.monotonic() + context.seconds, 0
     while time.monotonic() < end or sends(context) <= context.seconds * 5:  # a slow machine needs longer
         expect(time.monotonic() < end + PATIENCE, f"only {sends(context)} sends succeeded")
-        time.sleep(context.random.uniform(1, 5))
+        context.traffic(context.random.uniform(1, 5))
         for node in context.random.sample(cluster.nodes, context.random.choice([1, 1, 1, 2, 3])):
             node.kill()
             kills += 1
-        time.sleep(context.random.uniform(0, 2.5))
+        elapse(context.random.uniform(0, 2.5))
         for node in cluster.nodes:
             if not node.is_running():
                 node.start()

@@ -32,7 +32,7 @@ def run(context):
     rounds = context.rounds or max(2, int(context.seconds / SECONDS_A_ROUND))
     slowest = 0.0
     for i in range(rounds):
-        time.sleep(context.random.uniform(0.3, 2 * SECONDS_A_ROUND - 0.8))
+        context.traffic(context.random.uniform(0.3, 2 * SECONDS_A_ROUND - 0.8))
         node.kill()
         check_digests(node, i + 1)
         begun = time.monotonic()

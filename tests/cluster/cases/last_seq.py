@@ -3,7 +3,7 @@
 reused."""
 import time
 
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, wait_until
 
 TITLE = "newest messages deleted, all nodes restarted: no seq is reused"
 CI_SECONDS = 0
@@ -24,7 +24,7 @@ def one_round(context, cluster, client):
     for node in cluster.nodes:
         node.kill() if context.random.random() < 0.5 else node.terminate()
     for node in cluster.nodes:
-        node.wait_end(12)
+        node.wait_end()
     cluster.start()
     for channel, seq in expected.items():
         replies = []
@@ -33,7 +33,7 @@ def one_round(context, cluster, client):
             replies.append(client.append(context.random.choice(cluster.nodes), channel))
             return replies[-1]["status"] == 201
 
-        wait_until(sent, 15, "sends succeed after all nodes restarted")
+        wait_until(sent, PATIENCE, "sends succeed after all nodes restarted")
         lost = [r for r in replies if r["status"] not in (201, 503)]
         expect(lost or replies[-1]["seqs"] == [seq], f"{channel} continues with {replies[-1]['seqs']}, not {seq}")
 
@@ -44,7 +44,7 @@ def run(context):
     end, rounds = time.monotonic() + context.seconds, 0
     while rounds < 2 or time.monotonic() < end:
         context.load(cluster, senders=2, deleters=1, rate=200)
-        time.sleep(0.5)
+        context.traffic(0.5)
         one_round(context, cluster, client)
         context.loads.pop().stop()
         rounds += 1

@@ -5,7 +5,7 @@ must be refused, even if the new session is waiting for chunks with the same num
 import time
 
 from tests.lib.behind import BULK_CHANNELS, SNAP, Behind
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.moves import Moves
 
 from .late_end import is_up, sending
@@ -39,13 +39,13 @@ def one_round(context, cluster, behind, full, moving=False):
     behind.leave().miss(full)
     third, found = behind.third, []
     third.start()
-    wait_until(lambda: is_up(third), 20, "node 3 listens")
+    wait_until(lambda: is_up(third), PATIENCE, "node 3 listens")
 
     def begun():
         found[:] = [sending(cluster, behind)]
         return found[0] is not None
 
-    wait_until(begun, 30, "a transfer is in progress", pause=0.02)
+    wait_until(begun, PATIENCE, "a transfer is in progress", pause=0.02)
     slot, sender = found[0]
     other = next(n for n in cluster.holders(slot) if n not in (sender, third))
     cluster.proxy.fault(sender.id, third.id, delay=HELD_SECONDS)
@@ -54,7 +54,7 @@ def one_round(context, cluster, behind, full, moving=False):
     bystanders = [n for n in behind.staying if n not in (sender, other)]
     # A request to node 3 would wait for the held link, and the link would be lost before the leader changes.
     moves = Moves(cluster, context.seed, bystanders, through=behind.staying) if moving else None
-    time.sleep(HELD_SECONDS / 2)  # until some chunks are in transit
+    elapse(HELD_SECONDS / 2)  # until some chunks are in transit
     if moves is not None:
         moves.stop()
     load.stop()
@@ -63,7 +63,7 @@ def one_round(context, cluster, behind, full, moving=False):
     cluster.transfer(slot, other, among=behind.staying)
     context.collected += cluster.deletes(other)
     cluster.admin("/v1/admin/delete-log:collect", {"force_floor": True}, among=[other])
-    time.sleep(HELD_SECONDS)
+    elapse(HELD_SECONDS)
     refused = cluster.metric(third, "refused_chunks_total") - before
     cluster.proxy.heal()
     behind.wait_whole(90)
@@ -81,18 +81,18 @@ def into_the_next(context, cluster, behind):
     behind.leave().miss(full=True)
     third = behind.third
     third.start()
-    wait_until(lambda: is_up(third), 20, "node 3 listens")
-    wait_until(lambda: sending(cluster, behind), 30, "a transfer is in progress", pause=0.01)
+    wait_until(lambda: is_up(third), PATIENCE, "node 3 listens")
+    wait_until(lambda: sending(cluster, behind), PATIENCE, "a transfer is in progress", pause=0.01)
     sender = cluster.leader(0, among=behind.staying)
     other = next(n for n in behind.staying if n is not sender)
     cluster.proxy.fault(sender.id, third.id, delay=60)
     begun = time.monotonic()
     cut_the_front(behind, 0)
     # until three of the four chunks that may be in transit were sent
-    time.sleep(max(0, begun + 1.2 - time.monotonic()))
+    elapse(begun + 1.2 - time.monotonic())
     before = received(cluster, third)
     cluster.transfer(0, other, among=behind.staying)
-    wait_until(lambda: received(cluster, third) > before, 30, "the next session has received a chunk", pause=0.01)
+    wait_until(lambda: received(cluster, third) > before, PATIENCE, "the next session has received a chunk", pause=0.01)
     held = time.monotonic() - begun
     cluster.proxy.heal()
     behind.wait_whole(90)

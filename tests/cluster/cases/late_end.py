@@ -10,7 +10,7 @@ import time
 
 from tests.lib import rows
 from tests.lib.behind import SNAP, Behind
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 
 TITLE = "leader paused during a catch-up that another one completes; wrong digest at the end"
 CI_SECONDS = 0
@@ -36,14 +36,14 @@ def one_round(context, cluster, behind, full):
     behind.leave().miss(full)
     third = behind.third
     third.start()
-    wait_until(lambda: third.get("/livez")[0] == 200 if is_up(third) else False, 20, "node 3 listens")
+    wait_until(lambda: third.get("/livez")[0] == 200 if is_up(third) else False, PATIENCE, "node 3 listens")
     found = []
 
     def begun():
         found[:] = [sending(cluster, behind)]
         return found[0] is not None
 
-    wait_until(begun, 30, "a transfer is in progress", pause=0.02)
+    wait_until(begun, PATIENCE, "a transfer is in progress", pause=0.02)
     _, leader = found[0]
     leader.pause()
     other = next(n for n in cluster.nodes if n not in (leader, third))
@@ -52,7 +52,7 @@ def one_round(context, cluster, behind, full):
     behind.wait_whole(90)
     spent = time.monotonic() - begun_at
     leader.resume()
-    time.sleep(2)
+    elapse(2)
     expect(behind.is_caught_up(), "node 3 is not up to date after the first leader continued")
     behind.staying = cluster.others(third)
     cluster.settle()
@@ -67,7 +67,7 @@ def end_without_digest(cluster, behind):
     lost = behind.client.read(cluster.node(1), channel, 1, None, 1000)["messages"][-2][0]
     behind.leave()
     rows.edit(third, cluster.slot_count, "lose", "messages", channel, lost)
-    behind.miss().third.start().wait_ready(40)
+    behind.miss().third.start().wait_ready()
     behind.wait_whole()
     cluster.settle()
     expect(

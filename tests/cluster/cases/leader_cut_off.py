@@ -4,7 +4,7 @@ When the network works again, the delete is applied completely on all nodes, or 
 import threading
 import time
 
-from tests.lib.context import expect, seconds_until, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, seconds_until, wait_until
 
 TITLE = "leader isolated during a delete"
 CI_SECONDS = 0
@@ -31,12 +31,12 @@ def one_round(context, cluster, client, number):
 
     worker = threading.Thread(target=propose)
     worker.start()
-    time.sleep(context.random.uniform(0.05, 0.3))
+    elapse(context.random.uniform(0.05, 0.3))
     cluster.proxy.split([leader.id], [n.id for n in rest])
     spent = seconds_until(
-        lambda: others_client.append(rest[0], CHANNEL)["status"] == 201, 15, "the majority accepts sends"
+        lambda: others_client.append(rest[0], CHANNEL)["status"] == 201, PATIENCE, "the majority accepts sends"
     )
-    time.sleep(context.random.uniform(0, 2))
+    elapse(context.random.uniform(0, 2))
     worker.join(20)
     expect(not worker.is_alive(), "the isolated leader does not reply within its deadline")
     expect(replies[-1]["status"] in (503, 504), f"the isolated leader replied {replies[-1]}")
@@ -45,7 +45,7 @@ def one_round(context, cluster, client, number):
     late = client.append(leader, CHANNEL)
     expect(late["status"] in (503, 504), f"a send without quorum returned {late['status']}")
     cluster.proxy.heal()
-    wait_until(lambda: client.append(leader, CHANNEL)["status"] == 201, 15, "the reconnected node accepts sends")
+    wait_until(lambda: client.append(leader, CHANNEL)["status"] == 201, PATIENCE, "the reconnected node accepts sends")
     others_client.close()
     return spent, replies[-1]["status"]
 

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Leaders are balanced over the nodes after a start, and again after a node was down."""
 import json
-import time
 
-from tests.lib.context import expect, seconds_until
+from tests.lib.context import PATIENCE, expect, seconds_until
 
 TITLE = "leaders are balanced after a start and after an outage"
 CI_SECONDS = 0
@@ -27,16 +26,16 @@ def is_even(cluster):
 
 def run(context):
     cluster = context.cluster(3, slot_count=SLOTS).start()
-    first = seconds_until(lambda: is_even(cluster), 40, "leaders are balanced after the start")
+    first = seconds_until(lambda: is_even(cluster), PATIENCE, "leaders are balanced after the start")
     context.load(cluster, senders=2, deleters=2, rate=150)
     away = context.random.choice(cluster.nodes[1:])
     away.kill()
     spent = seconds_until(
         lambda: sum(n for i, n in leaders(cluster.node(1)).items() if i not in (0, away.id)) == SLOTS,
-        15,
+        PATIENCE,
         "the others lead all slots",
     )
-    time.sleep(context.seconds / 4)
+    context.traffic(context.seconds / 4)
     away.start().wait_ready()
     again = seconds_until(lambda: is_even(cluster), 60, "leaders are balanced after the return")
     expect(cluster.node(1).is_running(), "node 1 has stopped")

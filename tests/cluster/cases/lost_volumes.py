@@ -3,10 +3,9 @@
 restore` on the third one they join it, with the configuration that they had."""
 import shutil
 import subprocess
-import time
 
 from tests.lib import LETHECTL, NO_REPLY
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.members import wait_done
 from tests.lib.names import name_nodes
 from tests.lib.rescue import lethed, served
@@ -28,7 +27,7 @@ def run(context):
     for slot in range(cluster.slot_count):  # so the last announced leaders are all up
         cluster.lead(slot, kept)
     cluster.settle()
-    time.sleep(2)  # the leaders are announced once a second
+    elapse(2)  # the leaders are announced once a second
     for node in lost:
         node.kill()
         shutil.rmtree(node.data_dir)

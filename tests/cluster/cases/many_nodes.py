@@ -5,7 +5,7 @@ isolated or paused. In the end nothing is lost and every slot has three complete
 import http.client
 import time
 
-from tests.lib.context import expect, seconds_until
+from tests.lib.context import elapse, expect, seconds_until
 from tests.lib.members import ask, insist, is_done, make_joiner, wait_placement, wait_shares
 
 TITLE = "five to seven nodes: changes of the members, with kills and partitions"
@@ -77,7 +77,7 @@ class Life:
         node = self.random.choice(self.nodes())
         self.request("DELETE", f"/v1/admin/nodes/{node.id}")
         revision = wait_placement(self.nodes())["revision"]
-        time.sleep(self.random.uniform(0, 1.5))
+        elapse(self.random.uniform(0, 1.5))
         self.faults()
         cancelled = self.cancel(revision)
         self.wait_done("the cancelled change")
@@ -103,7 +103,7 @@ class Life:
                 expect(status in (200, 202, 409, 503, 504), f"cancel of {revision}: {status} {document}")
             except (OSError, http.client.HTTPException, ValueError, KeyError, IndexError):
                 pass
-            time.sleep(0.3)
+            elapse(0.3)
         expect(False, f"the change {revision} has neither ended nor been cancelled")
         return False
 
@@ -134,7 +134,7 @@ class Life:
         victims = self.victims(count)
         for node in victims:
             node.kill()
-        time.sleep(self.random.uniform(0.1, 1.5))
+        elapse(self.random.uniform(0.1, 1.5))
         for node in victims:
             node.start()
 
@@ -143,19 +143,19 @@ class Life:
 
     def cut(self):
         self.cluster.cut_off(*self.victims(1))
-        time.sleep(self.random.uniform(0.5, 3))
+        elapse(self.random.uniform(0.5, 3))
         self.cluster.proxy.heal()
 
     def one_way(self):
         for link in self.random.sample(list(self.cluster.proxy.ports), 6):
             self.cluster.proxy.fault(*link, cut=True)
-        time.sleep(self.random.uniform(0.5, 3))
+        elapse(self.random.uniform(0.5, 3))
         self.cluster.proxy.heal()
 
     def pause(self):
         (node,) = self.victims(1)
         node.pause()
-        time.sleep(self.random.uniform(0.5, 2.5))
+        elapse(self.random.uniform(0.5, 2.5))
         node.resume()
 
     # ---- the end of a change ----------------------------------------------------------------------

@@ -4,7 +4,7 @@ keeps three replicas, evenly distributed, and deleted messages do not return. Wh
 its three members at once, writes need a majority of the old and of the new members."""
 import time
 
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.members import insist, make_joiner, placement, remove, wait_done
 from tests.lib.rows import channel_of
 
@@ -63,7 +63,7 @@ def kill_one_of_each(context, *groups):
     victims = [context.random.choice(nodes) for nodes in groups]
     for node in victims:
         node.kill()
-    time.sleep(context.random.uniform(0.2, 1.5))
+    elapse(context.random.uniform(0.2, 1.5))
     for node in victims:
         node.start()
     for node in victims:
@@ -84,7 +84,7 @@ def run(context):
         settings={"cluster": {"raft_log_retention": {"keep_applied_logs": 50, "min_keep_logs": 50, "keep_hours": 0}}},
     ).start()
     load = context.load(cluster, senders=2, deleters=3, retriers=1, rate=150)
-    time.sleep(context.seconds / 8)
+    context.traffic(context.seconds / 8)
     joiners = [make_joiner(context, cluster, 4), make_joiner(context, cluster, 5)]
     slots = join_at_once(context, cluster, joiners)
     expect(slots, "no slot replaces two members at once")
@@ -95,7 +95,7 @@ def run(context):
     context.note(f"3 -> 5 ended {spent:.1f} s after the kills")
     expect_even(cluster, 5)
     load.nodes = list(cluster.nodes)
-    time.sleep(context.seconds / 8)
+    context.traffic(context.seconds / 8)
     for node in cluster.nodes[:2]:
         load.nodes = [other for other in load.nodes if other is not node]
         remove(cluster, node, cluster.nodes[-1])
@@ -107,5 +107,5 @@ def run(context):
         )
         node.stop()
     expect_even(cluster, 3)
-    time.sleep(context.seconds / 8)
+    context.traffic(context.seconds / 8)
     context.finish(cluster)

@@ -8,7 +8,7 @@ import os
 import socket
 import time
 
-from tests.lib import JSON, NO_REPLY, PATIENCE, check, wait_until
+from tests.lib import JSON, NO_REPLY, PATIENCE, check, elapse, wait_until
 from tests.lib.cgroup import limit_memory
 
 TITLE = "the largest requests get no node with 256 MiB killed"
@@ -43,7 +43,7 @@ def crowd(context, nodes, name, method, target_of, body=None, headers=None, clie
             if status in SUCCESS:
                 done.append(number)
             else:
-                time.sleep(context.random.uniform(0.1, 0.5))
+                elapse(context.random.uniform(0.1, 0.5))
 
     with concurrent.futures.ThreadPoolExecutor(clients_count) as pool:
         clients = [pool.submit(client, number) for number in range(clients_count)]

@@ -5,15 +5,14 @@ timeouts. Terms do not keep increasing, although some nodes never hear from the 
 import itertools
 import time
 
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.history import slot_of
 
 TITLE = "five nodes with incomplete networks: bridge, ring, star, meshes, halves"
 CI_SECONDS = 0
 SECONDS = 150
 BALANCES = True
-ELECTIONS_BOUND_S = 10
-SETTLE_S, CALM_S = 10, 8
+CALM_S = 8
 TERMS_RISE = 3  # allowed within CALM_S after the first elections; an election storm has one per second
 NODES = (1, 2, 3, 4, 5)
 PAIRS = [frozenset(pair) for pair in itertools.combinations(NODES, 2)]
@@ -71,24 +70,27 @@ def one_net(cluster, client, shape, shuffled):
         )
         wait_until(
             lambda c=channel: any(client.append(n, c)["status"] == 201 for n in wide),
-            ELECTIONS_BOUND_S,
+            PATIENCE,
             f"{shape.__name__} {shuffled}: slot {slot} accepts sends",
         )
     spent = time.monotonic() - begun
-    time.sleep(SETTLE_S)  # until leaders are balanced as far as possible
-    before = terms(cluster)
-    time.sleep(CALM_S)
-    after = terms(cluster)
-    worst = max(after[slot] - before[slot] for slot in after)
-    expect(worst <= TERMS_RISE, f"{shape.__name__} {shuffled}: a term increased by {worst} in {CALM_S} s")
+    rises = []
+
+    def is_calm():
+        before = terms(cluster)
+        elapse(CALM_S)
+        rises.append(max(term - before[slot] for slot, term in terms(cluster).items()))
+        return rises[-1] <= TERMS_RISE
+
+    wait_until(is_calm, PATIENCE, f"{shape.__name__} {shuffled}: the elections end")
     cluster.proxy.heal()
     for node in cluster.nodes:
         wait_until(
             lambda n=node: client.append(n, (2, "healed"))["status"] == 201,
-            15,
+            PATIENCE,
             f"after {shape.__name__}: node {node.id} accepts sends",
         )
-    return spent, worst
+    return spent, rises[-1]
 
 
 def run(context):

@@ -5,7 +5,7 @@ and late chunks. Slots of the absent node are moved to others and later back."""
 import time
 
 from tests.lib.behind import SNAP, Behind
-from tests.lib.context import wait_until
+from tests.lib.context import PATIENCE, elapse, wait_until
 from tests.lib.members import insist, make_joiner, wait_done
 from tests.lib.moves import Moves
 
@@ -44,19 +44,19 @@ def one_return(context, cluster, behind, logs):
     load = context.load(cluster, deleters=2, rate=60, nodes=behind.staying)
     moves = Moves(cluster, f"{context.seed}/{logs}/away")
     behind.miss_deletes()
-    time.sleep(AWAY_S)
+    elapse(AWAY_S)
     moved = moves.stop()
     load.stop()
     context.loads.remove(load)
     if logs != "kept":
         behind.forget(logs == "delete log gone")
     behind.third.start()
-    wait_until(lambda: is_asked(behind.third), 20, "node 3 listens")
+    wait_until(lambda: is_asked(behind.third), PATIENCE, "node 3 listens")
     moves = Moves(cluster, f"{context.seed}/{logs}/back")
     end = time.monotonic() + BACK_S
     while time.monotonic() < end:
         behind.is_caught_up()
-        time.sleep(0.1)
+        elapse(0.1)
     moved += moves.stop()
     return moved, behind.wait_whole(90)
 
@@ -91,7 +91,7 @@ def other_members(context):
         behind.staying = cluster.others(behind.third)
         behind.forget(full)
         behind.third.start()
-        wait_until(lambda: is_asked(behind.third), 20, "node 3 listens")
+        wait_until(lambda: is_asked(behind.third), PATIENCE, "node 3 listens")
         slowest = max(slowest, behind.wait_whole(90))
         wait_done(cluster.nodes, 90)
         leaver.kill()

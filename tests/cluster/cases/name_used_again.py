@@ -4,7 +4,7 @@ removed before it returns. The node shows no messages of the old channels, and s
 import time
 
 from tests.lib.behind import SNAP, Behind
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, wait_until
 
 TITLE = "channel deleted and created again while a node is down"
 CI_SECONDS = 0
@@ -17,7 +17,7 @@ def one_round(context, cluster, behind, full):
     cluster.settle()
     behind.leave()
     load = context.load(cluster, clearers=3, deleters=1, rate=120, nodes=behind.staying)
-    time.sleep(1)
+    context.traffic(1)
     load.stop()
     context.loads.remove(load)
     for channel in behind.channels:
@@ -29,7 +29,7 @@ def one_round(context, cluster, behind, full):
             again = behind.client.append(behind.staying[1], channel)
         expect(again["seqs"][0] > lasts[channel], f"{channel} uses seq {again['seqs'][0]} again")
     behind.forget(full)
-    third.start().wait_ready(40)
+    third.start().wait_ready()
     behind.wait_whole()
     for channel in behind.channels:  # append through the returned node
         sent = []
@@ -38,7 +38,7 @@ def one_round(context, cluster, behind, full):
             sent.append(behind.client.append(third, channel))
             return sent[-1]["status"] == 201
 
-        wait_until(done, 15, "the returned node accepts sends")
+        wait_until(done, PATIENCE, "the returned node accepts sends")
     return behind.modes()
 
 

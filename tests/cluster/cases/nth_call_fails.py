@@ -2,31 +2,23 @@
 """The n-th open of a file or socket, memory allocation, or thread start fails, at a start or under load. The
 node logs an error and exits, or continues without harm. It never crashes (except by abort), hangs or
 replies wrongly, and after the next start all acknowledged data is there."""
-import http.client
 import signal
 import time
 
 from tests.lib import happens
-from tests.lib.context import expect
+from tests.lib.context import PATIENCE, expect
 from tests.lib.daemon import Failure
 from tests.lib.preload import Preload
 
 TITLE = "a failed open, allocation or thread start"
 CI_SECONDS = 0
 SECONDS = 150
-HUNG_S = 30
 KINDS = ("open", "allocation", "thread")
 
 
 def is_alive(node):
     """Whether the node replies. Without free descriptors it accepts no new connections for some seconds."""
-    end = time.monotonic() + HUNG_S
-    while node.is_running() and time.monotonic() < end:
-        try:
-            return node.get("/livez", timeout=3)[0] == 200
-        except (OSError, http.client.HTTPException):
-            time.sleep(0.2)
-    return not node.is_running()
+    return happens(lambda: not node.is_running() or node.is_ready("/livez"), PATIENCE)
 
 
 def fate_of(node, what, is_single):
@@ -50,7 +42,7 @@ def at_start(node, preload, what, is_single):
     """Returns the result of a start in which a call fails."""
     node.start(wrapper=preload.wrapper)
     try:
-        node.wait_ready(HUNG_S)
+        node.wait_ready()
     except Failure:
         fate = fate_of(node, what, is_single)
         if fate is None:
@@ -62,7 +54,7 @@ def at_start(node, preload, what, is_single):
 
 def under_load(node, preload, what, failure):
     is_single = failure[2] == 1
-    node.start(wrapper=preload.wrapper).wait_ready(HUNG_S)
+    node.start(wrapper=preload.wrapper).wait_ready()
     preload.forget()
     preload.fail(*failure)
     happens(lambda: not node.is_running(), 2.5)

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """A single node without faults: all replies match the model, and the metrics match the clients' counts."""
-import time
 
 from tests.lib.context import expect
 from tests.lib.history import outcome
@@ -62,7 +61,7 @@ def run(context):
         context.load(cluster, senders=2, deleters=3, rate=350),
         context.load(cluster, retriers=2, clearers=1, rate=100, channels=4),
     ]
-    time.sleep(context.seconds)
+    context.traffic(context.seconds)
     check_metrics(context, cluster, loads)
     check_answers(context)
     context.finish(cluster)

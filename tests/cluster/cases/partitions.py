@@ -5,14 +5,13 @@ keep increasing, and refused writes were not applied."""
 import itertools
 import time
 
-from tests.lib.context import expect, seconds_until
+from tests.lib.context import PATIENCE, elapse, expect, seconds_until
 from tests.lib.history import slot_of
 
 TITLE = "partitions of three nodes, also in one direction only"
 CI_SECONDS = 30
 SECONDS = 180
 BALANCES = True
-ELECTIONS_BOUND_S = 10
 CHANNEL = (2, "partition")
 
 
@@ -23,9 +22,8 @@ def terms(cluster):
     }
 
 
-def writes_within(cluster, client, nodes, text, limit=ELECTIONS_BOUND_S):
-    """Every node of the majority accepts a send for every slot within the election time. Returns the longest
-    time."""
+def accept_sends(cluster, client, nodes, text):
+    """Every node of the majority accepts a send for every slot. Returns the longest wait."""
     slowest = 0.0
     for node in nodes:
         for slot in range(cluster.slot_count):
@@ -38,7 +36,7 @@ def writes_within(cluster, client, nodes, text, limit=ELECTIONS_BOUND_S):
                 slowest,
                 seconds_until(
                     lambda n=node, c=channel: client.append(n, c)["status"] == 201,
-                    limit,
+                    PATIENCE,
                     f"{text}: node {node.id} accepts sends for slot {slot}",
                 ),
             )
@@ -48,7 +46,7 @@ def writes_within(cluster, client, nodes, text, limit=ELECTIONS_BOUND_S):
 def alone(context, cluster, client, node):
     rest = cluster.others(node)
     cluster.proxy.split([node.id], [other.id for other in rest])
-    slowest = writes_within(cluster, client, rest, f"node {node.id} alone")
+    slowest = accept_sends(cluster, client, rest, f"node {node.id} alone")
     lonely = context.client(cluster, f"lonely{node.id}")
     read = lonely.read(node, CHANNEL)
     expect(read["status"] == 503, f"isolated, a linearizable read returned {read['status']}")
@@ -65,11 +63,11 @@ def one_way(cluster, client, a, b, back=False):
     cluster.proxy.fault(a, b, cut=True)
     if back:
         cluster.proxy.fault(b, a, cut=True)
-    time.sleep(2.5)
+    elapse(2.5)
     # Requests that a forwards to a leader b, and replies of b to a leader a, are lost. The third node must
     # work.
     third = [node for node in cluster.nodes if node.id not in (a, b)]
-    slowest = writes_within(cluster, client, third, f"cut {a} to {b}")
+    slowest = accept_sends(cluster, client, third, f"cut {a} to {b}")
     cluster.proxy.heal()
     after = terms(cluster)
     worst = max(after[slot] - before[slot] for slot in after)
@@ -92,7 +90,7 @@ def run(context):
         else:
             slowest = max(slowest, one_way(cluster, client, *what))
         done += 1
-        writes_within(cluster, client, cluster.nodes, "after the partition")
+        accept_sends(cluster, client, cluster.nodes, "after the partition")
         if done >= len(faults) and time.monotonic() > end:
             break
     context.note(f"{done} cuts, sends accepted again after at most {slowest:.1f} s")

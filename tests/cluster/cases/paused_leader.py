@@ -4,7 +4,7 @@ requests are waiting in its sockets. None of its linearizable reads may return o
 import threading
 import time
 
-from tests.lib.context import PATIENCE, wait_until
+from tests.lib.context import PATIENCE, elapse, wait_until
 
 TITLE = "leader paused for 5 s: no outdated reads"
 CI_SECONDS = 14
@@ -29,11 +29,11 @@ def one_round(context, cluster, clients, number):
     )
     failover = time.monotonic() - paused
     writer.must_delete(other, CHANNEL, {"start_seq": 1, "end_seq": 1 + number})
-    time.sleep(max(0.0, 5 - (time.monotonic() - paused)))
+    elapse(5 - (time.monotonic() - paused))
     readers = [threading.Thread(target=client.read, args=(leader, CHANNEL)) for client in clients[:-1]]
     for reader in readers:
         reader.start()
-    time.sleep(0.2)
+    elapse(0.2)
     leader.resume()
     for reader in readers:
         reader.join()

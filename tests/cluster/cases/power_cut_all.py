@@ -6,7 +6,7 @@ import http.client
 import time
 
 from tests.lib import faults
-from tests.lib.context import PATIENCE, expect
+from tests.lib.context import PATIENCE, elapse, expect
 
 from .power_cut_one import SETTINGS
 
@@ -30,7 +30,7 @@ def compact_for(context, cluster, seconds):
             taken += status == 200
         except (OSError, http.client.HTTPException):
             pass  # stopped nodes are found when the power is back
-        time.sleep(0.1)
+        elapse(0.1)
     return taken
 
 

@@ -5,7 +5,7 @@ that lost power, so it must have synced them."""
 import time
 
 from tests.lib import faults
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 
 from .power_cut_one import SETTINGS
 
@@ -18,20 +18,22 @@ def one_round(context, cluster, disks, client):
     alone, cut, gone = context.random.sample(cluster.nodes, 3)
     cluster.proxy.split([alone.id], [cut.id, gone.id])
     channel = (2, f"isolated-{gone.boot}-{cut.boot}")
-    wait_until(lambda: client.append(gone, channel)["status"] == 201, 20, "two of three nodes accept sends")
+    wait_until(lambda: client.append(gone, channel)["status"] == 201, PATIENCE, "two of three nodes accept sends")
     load = context.load(cluster, senders=3, deleters=3, rate=250, nodes=[cut, gone])
-    time.sleep(context.random.uniform(1, 3))
+    context.traffic(context.random.uniform(1, 3))
     faults.power_cut([cut], disks)
     gone.kill()  # the only other node that has all data
     load.stop()
     context.loads.remove(load)
     cluster.proxy.heal()
     cut.start()
-    wait_until(lambda: client.append(cut, channel)["status"] == 201, 40, f"nodes {cut.id} and {alone.id} accept sends")
+    wait_until(
+        lambda: client.append(cut, channel)["status"] == 201, PATIENCE, f"nodes {cut.id} and {alone.id} accept sends"
+    )
     for other in load.shared.channels:
         record = client.read(alone, other, 1, None, 1000)
         expect(record["status"] in (200, 503), f"reads give {record['status']}")
-    time.sleep(context.random.uniform(0.5, 2))
+    elapse(context.random.uniform(0.5, 2))
     gone.start()
     cluster.settle()
 

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """The power of one node, or of two at the same time, is cut under load. Synced data is there after the restart. A node
 that had lost promised data would have to report it and stay out of service."""
-import time
 
 from tests.lib import faults
-from tests.lib.context import expect
+from tests.lib.context import elapse, expect
 
 TITLE = "power cut of one node, and of two at once"
 CI_SECONDS = 0
@@ -19,7 +18,7 @@ def start_again(nodes, text):
         node.start()
     for node in nodes:
         try:
-            node.wait_ready(30)
+            node.wait_ready()
         except Exception as problem:
             expect(node.is_running(), f"{text}: refused to start: {problem}\n{node.log_tail(12)}")
             raise
@@ -32,10 +31,10 @@ def run(context):
     context.load(cluster, senders=2, deleters=3, retriers=1, rate=250)
     rounds = context.rounds or max(2, int(context.seconds / SECONDS_A_ROUND))
     for i in range(rounds):
-        time.sleep(context.random.uniform(0.5, 2.5))
+        context.traffic(context.random.uniform(0.5, 2.5))
         nodes = context.random.sample(cluster.nodes, 1 + i % 2)
         faults.power_cut(nodes, disks)
-        time.sleep(context.random.uniform(0, 1.5))
+        elapse(context.random.uniform(0, 1.5))
         start_again(nodes, f"round {i + 1}")
     context.note(f"{rounds} power cuts, every second one of two nodes")
     context.forgive_read_errors(("read", "delete"))  # in progress while the power was cut

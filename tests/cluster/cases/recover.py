@@ -5,7 +5,7 @@ deletes that it has missed. When an old node returns, it is refused and changes 
 import os
 import time
 
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, expect, stays, wait_until
 from tests.lib.history import outcome
 from tests.lib.members import ask
 from tests.lib.programs import LETHED
@@ -24,8 +24,7 @@ def is_fenced(context, cluster, node):
     third = cluster.node(3)
     third.start().wait_ready(path="/livez")
     wait_until(lambda: "wrong_identity" in third.log_text(1), PATIENCE, "an old node is refused")
-    time.sleep(context.seconds / 6)
-    expect(third.get("/readyz")[0] != 200, "an old node is ready")
+    stays(lambda: third.get("/readyz")[0] != 200, context.seconds / 6, "an old node is not ready")
     for slot in range(cluster.slot_count):
         state = cluster.slot(node, slot)
         expect((state["term"], state["leader"]) == (slots[slot]["term"], 1), f"slot {slot}: {state}")
@@ -50,7 +49,7 @@ def run(context):
     deleted_at = time.time()
     served(survivor, "DELETE", SECRET + "/1")
     load = context.load(cluster, senders=2, deleters=4, rate=250, nodes=[survivor, lost])
-    time.sleep(context.seconds / 2)
+    context.traffic(context.seconds / 2)
     into = os.path.join(context.directory, "refused")
     lethed("restore", "--from", survivor.data_dir, "--data-dir", into, "--yes", code=1, text="is using")
     for node in (lost, survivor):

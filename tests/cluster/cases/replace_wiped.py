@@ -2,9 +2,8 @@
 """The data directory of a node is lost, and the node starts again under its name. The others refuse it, also
 after they were restarted. With 'cluster.auto_replace' off, the error says how to replace it. One request does so."""
 import shutil
-import time
 
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, expect, stays, wait_until
 from tests.lib.members import add, ask, make_joiner, placement, wait_done
 
 TITLE = "a node with an empty directory is refused, and replaced by a new one"
@@ -15,7 +14,7 @@ SECONDS = 20
 def run(context):
     cluster = context.cluster(3, settings={"cluster": {"auto_replace": "false"}}).start()
     load = context.load(cluster, senders=2, deleters=3, rate=150)
-    time.sleep(context.seconds / 3)
+    context.traffic(context.seconds / 3)
     wait_until(lambda: (placement(cluster.node(1)) or {}).get("revision"), PATIENCE, "the member table is stored")
     third = cluster.node(3)
     third.kill()
@@ -27,8 +26,7 @@ def run(context):
         other.start().wait_ready()
     third.start()
     wait_until(lambda: "has lost its data" in third.log_text(1), PATIENCE, "the empty node is refused")
-    time.sleep(context.seconds / 3)
-    expect(not third.is_ready(), "the empty node is ready")
+    stays(lambda: not third.is_ready(), context.seconds / 3, "the empty node is not ready")
     expect("replace" in third.log_text(1), "its log does not say how to replace it")
     refused = wait_until(
         lambda: ask(cluster.node(1), "GET", "/v1/cluster")[1]["nodes"][2].get("refused"),
@@ -43,5 +41,5 @@ def run(context):
     context.note(f"replaced in {spent:.1f} s")
     third.kill()
     load.nodes = list(cluster.nodes)
-    time.sleep(1)
+    context.traffic(1)
     context.finish(cluster)

@@ -7,7 +7,7 @@ import time
 
 from tests.lib import checkers
 from tests.lib.bench import Bench
-from tests.lib.context import expect
+from tests.lib.context import elapse, expect
 from tests.lib.members import add, make_joiner, remove, wait_done, wait_shares
 
 TITLE = "3 -> 5 -> 3 nodes under lethe-bench, without and with kills"
@@ -32,10 +32,10 @@ def kill_one(context, nodes, leaver=None):
     """Kills one of the nodes, or the node that is being removed, which need not serve again."""
     victim = context.random.choice(nodes + ([leaver] if leaver else []))
     victim.kill()
-    time.sleep(context.random.uniform(0.2, 1.5))
+    elapse(context.random.uniform(0.2, 1.5))
     victim.start()
     if victim is not leaver:
-        victim.wait_ready(40)
+        victim.wait_ready()
 
 
 def measured(context, name, nodes, change, benches):
@@ -72,10 +72,10 @@ def one_life(context, kills):
             wait_done(cluster.nodes, 180)
             node.stop()
 
-    quiet, _ = measured(context, "quiet", cluster.nodes, lambda: time.sleep(quiet_s), benches)
+    quiet, _ = measured(context, "quiet", cluster.nodes, lambda: elapse(quiet_s), benches)
     grown, grow_s = measured(context, "grow", list(cluster.nodes), grow, benches)
     wait_shares(cluster, 3)
-    rested, _ = measured(context, "five", cluster.nodes, lambda: time.sleep(quiet_s), benches)
+    rested, _ = measured(context, "five", cluster.nodes, lambda: elapse(quiet_s), benches)
     staying = [n for at, n in enumerate(cluster.nodes) if at not in leavers]
     shrunk, shrink_s = measured(context, "shrink", staying, shrink, benches)
     wait_shares(cluster, 3)

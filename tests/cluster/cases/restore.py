@@ -6,7 +6,6 @@ import base64
 import os
 import pathlib
 import subprocess
-import time
 
 from tests.lib.context import PATIENCE, expect, wait_until
 from tests.lib.history import slot_of
@@ -104,12 +103,12 @@ def run(context):
     send(node, "planted", planted["text"], "4", from_uid=planted["user"])
     send(node, planted["room"], planted["text"], "5", from_uid=planted["user"])
     served(node, "DELETE", path_of("planted") + "/messages/1")
-    time.sleep(context.seconds / 2)
+    context.traffic(context.seconds / 2)
     channels = context.channels() + [(2, "planted")]
     expect(node.get("/v1/admin/backup")[0] == 409, "a node without all slots sends a backup")
     backup = back_up_with_kill(context, cluster)
 
-    time.sleep(context.seconds / 2)
+    context.traffic(context.seconds / 2)
     served(node, "DELETE", path_of("planted") + "/messages/2")
     served(node, "PUT", path_of("planted") + "/messages/3", {"payload": "other", "expected_version": 1})
     send(node, "unknown", planted["late"], "6")

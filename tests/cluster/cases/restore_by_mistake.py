@@ -6,7 +6,7 @@ import os
 import re
 import time
 
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.programs import LETHECTL
 from tests.lib.programs import run as run_program
 from tests.lib.rescue import back_up, lethed, served
@@ -74,7 +74,7 @@ def stops_after_a_drill(cluster, third, others, living_at):
     wait_until(lambda: ctl(third, *clear_command(third))[0] == 0, PATIENCE, "the alarm is cleared", pause=0.5)
     third.wait_ready()
     send(third, "drill")
-    time.sleep(max(0, living_at - time.monotonic()))
+    elapse(living_at - time.monotonic())
     cluster.proxy.heal()
 
     wait_until(lambda: "cluster_replaced" in own_alarms(third), PATIENCE, "the restored node stops", pause=0.1)

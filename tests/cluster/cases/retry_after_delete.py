@@ -8,7 +8,7 @@ import time
 from tests.lib import history as hist
 from tests.lib.checks import happens
 from tests.lib.client import channel_path
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 
 TITLE = "send retried after its deletion, under a new leader"
 CI_SECONDS = 12
@@ -34,7 +34,7 @@ def send_and_hang_up(client, node, channel, number):
             f"POST {channel_path(channel)}/messages HTTP/1.1\r\nHost: x\r\n"
             f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
         )
-        time.sleep(0.05)
+        elapse(0.05)
     record.update(end=hist.now(), status=None, code="lost")
     client.history.add(record)
 

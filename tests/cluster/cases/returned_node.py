@@ -3,10 +3,9 @@
 that was already open, nor a new request of any consistency, from the first one after the start."""
 import contextlib
 import http.client
-import time
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 
 TITLE = "a node that has missed a delete does not serve the message"
 CI_SECONDS = 10
@@ -56,7 +55,7 @@ def run(context):
         expect(export.status == 200, f"the export returned {export.status}")
         cluster.proxy.split([late.id], [node.id for node in cluster.others(late)])
         first.insist("DELETE", f"{CHANNEL}/messages/{SEQ}", expect=200)
-        time.sleep(CURRENT_SECONDS + 1)
+        elapse(CURRENT_SECONDS + 1)
         expect(SECRET.encode() not in rest_of(export), "an open export has returned the deleted message")
     expect_refusals(late)
 

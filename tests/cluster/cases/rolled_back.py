@@ -9,7 +9,7 @@ import shutil
 import time
 
 from tests.lib import faults
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 
 TITLE = "a node with an old or empty data directory is refused"
 CI_SECONDS = 0
@@ -27,7 +27,7 @@ def stays_out(cluster, node, client, seconds, text):
             expect(node.get("/readyz")[0] != 200, f"{text}: is ready")
         except (OSError, http.client.HTTPException):
             pass
-        time.sleep(0.2)
+        elapse(0.2)
     words = node.log_text(starts=1) + "".join(other.log_text()[known[other.id] :] for other in cluster.others(node))
     expect(any(word in words for word in REFUSALS), f"{text}: no log names the problem")
     expect(client.append(cluster.node(1), (2, "others"))["status"] == 201, f"{text}: the others accept sends")
@@ -44,13 +44,13 @@ def forgets_alone(cluster, client):
     first, second, third = cluster.nodes
     parts, channel = [os.path.join(third.data_dir, name) for name in ("db", "log")], (2, "forgotten")
     second.kill()
-    wait_until(lambda: client.append(first, channel)["status"] == 201, 15, "two nodes accept sends")
+    wait_until(lambda: client.append(first, channel)["status"] == 201, PATIENCE, "two nodes accept sends")
     third.pause()
     for part in parts:
         shutil.copytree(part, part + "-old")
     third.resume()
     for _ in range(20):
-        wait_until(lambda: client.append(first, channel)["status"] == 201, 15, "two nodes accept sends")
+        wait_until(lambda: client.append(first, channel)["status"] == 201, PATIENCE, "two nodes accept sends")
     third.kill()
     first.kill()
     for part in parts:
@@ -63,8 +63,8 @@ def forgets_alone(cluster, client):
         for node in (second, third):
             sent = client.append(node, channel)
             expect(sent["status"] != 201, f"node {node.id} accepted a send without the acknowledged entries")
-        time.sleep(0.2)
-    first.start().wait_ready(30)
+        elapse(0.2)
+    first.start().wait_ready()
     cluster.settle()
 
 
@@ -72,13 +72,13 @@ def run(context):
     cluster = context.cluster(3, settings={"cluster": {"auto_replace": "false"}}).start()
     client, third = context.client(cluster), cluster.node(3)
     load = context.load(cluster, senders=2, deleters=3, rate=200)
-    time.sleep(2)
+    context.traffic(2)
     third.stop()
     old, real = third.data_dir + "-old", third.data_dir + "-real"
     shutil.copytree(third.data_dir, old)
     for _ in range(2):  # two starts, so that the copy has a lower start counter than the others have seen
         third.start().wait_ready()
-        time.sleep(1)
+        context.traffic(1)
         third.kill()
     os.rename(third.data_dir, real)
     load.nodes = cluster.nodes[:2]
@@ -95,7 +95,7 @@ def run(context):
     shutil.rmtree(third.data_dir)
     os.rename(real, third.data_dir)
     begun = time.monotonic()
-    third.start().wait_ready(30)
+    third.start().wait_ready()
     context.note(f"ready with its original directory after {time.monotonic() - begun:.1f} s")
     forgets_alone(cluster, client)
     context.finish(cluster)

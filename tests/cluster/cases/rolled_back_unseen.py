@@ -3,9 +3,8 @@
 have stored what they knew about it: if the node could vote, an entry that it had acknowledged could be
 lost."""
 import shutil
-import time
 
-from tests.lib.context import wait_until
+from tests.lib.context import PATIENCE, wait_until
 from tests.lib.dump import dump
 
 from .rolled_back import stays_out
@@ -27,13 +26,13 @@ def run(context):
     cluster = context.cluster(3, settings={"cluster": {"auto_replace": "false"}}).start()
     client, third = context.client(cluster), cluster.node(3)
     load = context.load(cluster, senders=2, deleters=3, rate=200)
-    time.sleep(1)
+    context.traffic(1)
     third.stop()
     old = third.data_dir + "-old"
     shutil.copytree(third.data_dir, old)
     for _ in range(2):
         third.start().wait_ready()
-        time.sleep(1)
+        context.traffic(1)
         third.kill()
     load.nodes = cluster.nodes[:2]
     restart_others(cluster)
@@ -49,6 +48,6 @@ def run(context):
     third.start()
     stays_out(cluster, third, client, context.seconds / 2, "wiped, the others restarted")
     third.kill()
-    wait_until(lambda: client.append(cluster.node(2), (2, "end"))["status"] == 201, 10, "the others still serve")
+    wait_until(lambda: client.append(cluster.node(2), (2, "end"))["status"] == 201, PATIENCE, "the others still serve")
     load.stop()  # the other two nodes have everything that was acknowledged
     context.judge([dump(node) for node in cluster.nodes[:2] if node.stop() == 0])

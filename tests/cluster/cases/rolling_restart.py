@@ -4,7 +4,7 @@ Requests that the stopping node has received get a reply."""
 import time
 
 from tests.lib import history as hist
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, expect, wait_until
 
 TITLE = "rolling restart under load: retries of refused requests succeed"
 CI_SECONDS = 0
@@ -28,7 +28,7 @@ def retry_all(context, cluster, client):
         wait_until(
             lambda c=channel, s=sender, n=number: client.append(context.random.choice(cluster.nodes), c, n, s)["status"]
             in (200, 201),
-            10,
+            PATIENCE,
             f"a retry of {number} succeeds",
         )
     return len(failed)
@@ -57,7 +57,7 @@ def run(context):
     end, rounds, slowest = time.monotonic() + context.seconds, 0, 0.0
     while rounds == 0 or time.monotonic() < end:
         for node in cluster.nodes:
-            time.sleep(1)
+            context.traffic(1)
             slowest = max(slowest, restart(cluster, node, context.history))
         rounds += 1
     load.stop()

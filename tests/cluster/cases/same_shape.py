@@ -7,7 +7,7 @@ import time
 
 from tests.lib import rows
 from tests.lib.behind import SNAP
-from tests.lib.context import expect, seconds_until, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, seconds_until, wait_until
 from tests.lib.history import slot_of
 
 TITLE = "leader changes with deletes of the same shape but other contents"
@@ -52,17 +52,17 @@ def one_change(context, cluster, clients, channels, number, moves=None):
             replies.append(client.delete(others[0], channel, form, f"shape/{number}/{channel[1]}/new/{len(replies)}"))
             return replies[-1]["status"] == 200
 
-        wait_until(done, 20, f"a delete in {channel} succeeds at the others")
+        wait_until(done, PATIENCE, f"a delete in {channel} succeeds at the others")
     for _ in range(60):
         client.append(others[1], channels[0])
     cluster.admin("/v1/admin/log:compact", {}, among=others)
-    time.sleep(1.2)
+    elapse(1.2)
     cluster.admin("/v1/admin/log:compact", {}, among=others)
     expect(cluster.leader(slot, among=others) is not old, "no leader change")
     cluster.proxy.heal()
     if moves is not None:
         moves.stop()
-    spent = seconds_until(lambda: cluster.unsettled() is None, 40, "all are equal again")
+    spent = seconds_until(lambda: cluster.unsettled() is None, PATIENCE, "all are equal again")
     return old, spent
 
 
@@ -79,11 +79,15 @@ def other_set(cluster, client):
     begun = time.monotonic()
     third.start().wait_ready()
     wait_until(
-        lambda: cluster.metric(third, "replica_full_sync_total") > 0, 30, "the wrong set of deleted messages is found"
+        lambda: cluster.metric(third, "replica_full_sync_total") > 0,
+        PATIENCE,
+        "the wrong set of deleted messages is found",
     )
     # The reported state of the slot may be slightly old. The node has the copy when it serves again.
     wait_until(
-        lambda: third.get("/v1/channels/2/shape-set/messages?consistency=local")[0] == 200, 30, "node 3 serves again"
+        lambda: third.get("/v1/channels/2/shape-set/messages?consistency=local")[0] == 200,
+        PATIENCE,
+        "node 3 serves again",
     )
     cluster.settle()
     return time.monotonic() - begun
@@ -96,7 +100,7 @@ def run(context):
     slowest, olds = 0.0, []
     for number in range(ROUNDS):
         load = context.load(cluster, deleters=2, rate=60)
-        time.sleep(0.5)
+        context.traffic(0.5)
         load.stop()
         context.loads.remove(load)
         old, spent = one_change(context, cluster, clients, channels, number)

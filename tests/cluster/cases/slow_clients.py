@@ -7,7 +7,7 @@ import socket
 import threading
 import time
 
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.processes import measure
 
 TITLE = "slow and broken clients do not disturb other clients"
@@ -121,7 +121,7 @@ class Crowd(threading.Thread):
                 else:
                     still.append([kind, sock, step + 1])
             self.open = still
-            time.sleep(0.25)
+            elapse(0.25)
         self.wrong = sorted({kind.__name__ for kind, _, _ in self.open if kind is not never_reads})
 
     def has_open(self):
@@ -150,7 +150,7 @@ def run(context):
     client = context.client(cluster)
     fill(client, cluster)
     load = context.load(cluster, senders=3, deleters=2, rate=120)
-    time.sleep(max(4.0, context.seconds / 6))
+    context.traffic(max(4.0, context.seconds / 6))
     before = {node.id: measure(node) for node in cluster.nodes}
     quiet = load_figures(list(context.history.records))
     begun, most = len(context.history.records), {node.id: {} for node in cluster.nodes}
@@ -161,7 +161,7 @@ def run(context):
         for node in cluster.nodes:
             for figure, value in measure(node).items():
                 most[node.id][figure] = max(value, most[node.id].get(figure, 0))
-        time.sleep(0.2)
+        elapse(0.2)
     crowded = load_figures(context.history.records[begun:])
     load.stop()
     slowest = {}
@@ -174,7 +174,7 @@ def run(context):
         expect(grown < MEMORY_MOST, f"node {node.id} grew by {grown >> 20} MiB")
         wait_until(
             lambda n=node: measure(n)["descriptors"] < before[n.id]["descriptors"] + EACH // 2,
-            GONE_S,
+            PATIENCE,
             f"node {node.id} has closed the descriptors",
         )
     for crowd in crowds:

@@ -5,7 +5,7 @@ import http.client
 import time
 
 from tests.lib import faults, happens
-from tests.lib.context import expect
+from tests.lib.context import elapse, expect
 
 TITLE = "a single node with a slow disk, then with a disk that hangs"
 CI_SECONDS = 0
@@ -28,11 +28,11 @@ def run(context):
     cluster, node = context.single()
     node.start().wait_ready()
     context.load(cluster, senders=4, deleters=4, rate=200)
-    time.sleep(1)
+    context.traffic(1)
     slow = faults.Strace(node, "fdatasync,fsync:delay_enter=300000")
     context.undo.append(slow.close)
     begun = len(context.history.records)
-    time.sleep(context.seconds)
+    elapse(context.seconds)
     slow.close()
     records = context.history.records[begun:]
     writes = [r["end"] - r["start"] for r in records if r["op"] != "read" and r["status"]]
@@ -57,7 +57,7 @@ def run(context):
     spent, is_over = time.monotonic() - begun, not answers(node)
     hang.close()
     expect(is_over, f"a node whose disk hangs still runs after {spent:.0f} s")
-    expect(node.wait_end(10) == 70, f"exited with {node.process.returncode}")
+    expect(node.wait_end() == 70, f"exited with {node.process.returncode}")
     context.note(f"exited {spent:.0f} s after the disk began to hang")
     node.start().wait_ready()
     context.finish(cluster)

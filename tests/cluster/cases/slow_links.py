@@ -6,7 +6,7 @@ leader until the node has it."""
 import time
 
 from tests.lib.behind import SNAP, Behind
-from tests.lib.context import expect, seconds_until
+from tests.lib.context import elapse, expect, seconds_until
 from tests.lib.netns import Network, loss
 
 from .partitions import terms
@@ -66,7 +66,7 @@ def come_back(context, cluster, net, behind, how, full):
         end = time.monotonic() + HOPELESS_S
         while time.monotonic() < end:
             way.is_complete()
-            time.sleep(0.5)
+            elapse(0.5)
         net.heal()
     spent = seconds_until(way.is_complete, ARRIVES_S, f"node {behind.third.id} is up to date", pause=0.5)
     load.stop()

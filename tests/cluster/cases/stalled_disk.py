@@ -3,7 +3,7 @@
 import time
 
 from tests.lib import faults
-from tests.lib.context import expect, seconds_until, wait_until
+from tests.lib.context import PATIENCE, expect, seconds_until, wait_until
 
 TITLE = "three nodes, a leader's disk hangs: others become leaders"
 CI_SECONDS = 0
@@ -27,23 +27,23 @@ def run(context):
             slowest,
             seconds_until(
                 lambda n=others[0]: client.append(n, CHANNEL)["status"] == 201,
-                15,
+                PATIENCE,
                 "sends while the old leader's disk hangs",
             ),
         )
         expect(cluster.leader(slot, among=others) is not leader, "leadership was not handed over")
-        wait_until(lambda n=leader: n.get("/readyz")[0] == 503, 15, "the node with the hanging disk is not ready")
+        wait_until(lambda n=leader: n.get("/readyz")[0] == 503, PATIENCE, "the node with the hanging disk is not ready")
         expect(
             leader.get("/v1/channels/2/stall/messages?consistency=local", timeout=7)[0] in (200, 503),
             "a read does not end while the disk hangs",
         )
         strace.close()
         load.nodes = cluster.nodes
-        wait_until(lambda n=leader: n.get("/readyz?exclude=degraded")[0] == 200, 30, "the slow node serves again")
+        wait_until(lambda n=leader: n.get("/readyz?exclude=degraded")[0] == 200, PATIENCE, "the slow node serves again")
 
         # Its probation would grow with each round.
         cluster.admin(f"/v1/alarms/{leader.id}-degraded:clear", {}, wanted=(200, 404), among=[leader])
-        wait_until(lambda n=leader: n.get("/readyz")[0] == 200, 30, "the slow node is ready again")
+        wait_until(lambda n=leader: n.get("/readyz")[0] == 200, PATIENCE, "the slow node is ready again")
         rounds += 1
     context.note(f"{rounds} stalls, sends accepted again after at most {slowest:.1f} s")
     context.finish(cluster)

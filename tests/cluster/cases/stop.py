@@ -17,7 +17,7 @@ def run(context):
     end, slowest, in_flight = time.monotonic() + context.seconds, 0.0, 0
     while time.monotonic() < end or in_flight == 0:
         expect(time.monotonic() < end + PATIENCE, "no call was ever in flight: the test has no effect")
-        time.sleep(context.random.uniform(0.5, 1.5))
+        context.traffic(context.random.uniform(0.5, 1.5))
         asked = hist.now()
         node.terminate()
         code = node.wait_end()

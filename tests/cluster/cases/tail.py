@@ -7,7 +7,7 @@ import random
 import time
 
 from tests.lib import checkers
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.dump import dump
 from tests.lib.rescue import served
 from tests.lib.tail import Tail, judge
@@ -60,11 +60,11 @@ def run(context):
     end, kills = time.monotonic() + context.seconds, 0
     while kills == 0 or time.monotonic() < end or not have_moved(tails):
         expect(time.monotonic() < end + PATIENCE, "a node had no reader, or no reader had to continue at another node")
-        time.sleep(context.random.uniform(0.5, 1.5))
+        context.traffic(context.random.uniform(0.5, 1.5))
         victim = context.random.choice(cluster.nodes)
         victim.kill()
         kills += 1
-        time.sleep(context.random.uniform(0, 1))
+        elapse(context.random.uniform(0, 1))
         victim.start().wait_ready()
         change_leaders(context, cluster)
     load.stop()

@@ -2,10 +2,9 @@
 """Three nodes start in any order. All nodes serve, nothing fails without a fault, and replicas and metrics
 are equal."""
 import json
-import time
 
 from tests.lib.checks import retry
-from tests.lib.context import PATIENCE, expect
+from tests.lib.context import PATIENCE, elapse, expect
 
 from .one_node import check_answers, check_metrics
 
@@ -39,7 +38,7 @@ def run(context):
     context.random.shuffle(order)
     for node in order:
         node.start()
-        time.sleep(context.random.uniform(0, 0.6))
+        elapse(context.random.uniform(0, 0.6))
     for node in order:
         node.wait_ready()
     cluster.settle()
@@ -48,7 +47,7 @@ def run(context):
         context.load(cluster, senders=2, deleters=4, rate=300),
         context.load(cluster, retriers=2, clearers=1, rate=80, channels=4),
     ]
-    time.sleep(context.seconds)
+    context.traffic(context.seconds)
     check_metrics(context, cluster, loads)
     check_answers(context)
     context.finish(cluster)

@@ -8,10 +8,9 @@ import json
 import os
 import subprocess
 import threading
-import time
 
 from tests.lib import BUILD, LETHED, NEXT, ROOT, Skip
-from tests.lib.context import expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.members import add, ask, insist, make_joiner, wait_done
 from tests.lib.rescue import lethed
 
@@ -70,7 +69,7 @@ class Supervisor(threading.Thread):
                 with open(os.path.join(self.folder, f"done-{node.id}"), "w", encoding="ascii"):
                     pass
                 between()
-            time.sleep(0.05)
+            elapse(0.05)
         expect(self.code == 0, f"rolling-restart exited with {self.code}:\n{self.output}")
 
 
@@ -97,7 +96,9 @@ def refused(context, cluster, level):
     expect(node.stop() == 0, f"node {node.id} did not exit cleanly")
     node.program = LETHED
     node.start()
-    wait_until(lambda: not node.is_running() or f"level {level}" in node.log_text(1), 20, "the older build is refused")
+    wait_until(
+        lambda: not node.is_running() or f"level {level}" in node.log_text(1), PATIENCE, "the older build is refused"
+    )
     text = node.log_text(1)
     is_explained = "finalized" in text or "start a newer build" in text  # by another node, or by its own member table
     expect(is_explained and f"level {level}" in text, f"an older build says\n{node.log_tail(8)}")
@@ -138,9 +139,9 @@ def unknown_command(context):
             if not node.is_running():
                 node.start()
         wait_until(
-            lambda: any(not n.is_running() for n in cluster.nodes[:2]), 40, "a node stops at the unknown command"
+            lambda: any(not n.is_running() for n in cluster.nodes[:2]), PATIENCE, "a node stops at the unknown command"
         )
-        time.sleep(2)
+        elapse(2)
         for node in [node for node in cluster.nodes[:2] if not node.is_running()]:
             expect(node.process.returncode > 0, f"node {node.id} exited with {node.process.returncode}")
             words = [line for line in node.log_text(1).splitlines() if " error " in line]
@@ -164,14 +165,14 @@ def run(context):
     unknown_command(context)
     cluster = context.cluster(3).start()
     load = context.load(cluster, senders=2, deleters=3, retriers=1, rate=120)
-    time.sleep(2)
+    context.traffic(2)
     old = told(cluster.nodes[0])
-    wait_until(lambda: in_force(cluster) > 0, 20, "the cluster reports its feature level")
+    wait_until(lambda: in_force(cluster) > 0, PATIENCE, "the cluster reports its feature level")
     begun = in_force(cluster)
     new = roll(context, cluster, NEXT, "up")
     expect(new[1] == old[1] + 1 and new[0] != old[0], f"the second build reports {new}, the first {old}")
     expect(in_force(cluster) == begun, "the feature level changed before the upgrade was finalized")
-    time.sleep(2)
+    context.traffic(2)
     expect(roll(context, cluster, LETHED, "down") == old, "the downgrade failed")
     joiner = make_joiner(context, cluster, 4)  # nodes can join a cluster with mixed builds
     cluster.nodes[0].stop()
@@ -184,7 +185,7 @@ def run(context):
     load.nodes = list(cluster.nodes)
     roll(context, cluster, NEXT, "again")
     insist(context, cluster, "POST", "/v1/admin/upgrade:finalize", {})
-    wait_until(lambda: in_force(cluster) == new[1], 20, "the new level is in force")
+    wait_until(lambda: in_force(cluster) == new[1], PATIENCE, "the new level is in force")
     context.note("late: " + refused(context, cluster, new[1]))
     fates = {r["status"] for r in context.history.records if (r["status"] or 0) >= 500}
     expect(fates <= {503, 504}, f"a call failed with {fates}")

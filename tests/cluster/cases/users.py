@@ -7,12 +7,11 @@ sent after it, and those of other users. The job ends only when node 3 has delet
 of the user is only in rows of later messages, and in the rows that recognise retries."""
 import json
 import threading
-import time
 
 from tests.lib.behind import Behind
 from tests.lib.checkers import channel_of, names_by_id
 from tests.lib.client import answered
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, elapse, expect, wait_until
 from tests.lib.history import now
 from tests.lib.rescue import served
 
@@ -113,10 +112,10 @@ def is_gone(behind, node, user, old):
 def one_round(context, behind, senders, mode):
     """Returns the id of the job, and when its request was sent and answered."""
     user, third = USERS[mode], behind.third
-    time.sleep(context.seconds / 20)
+    elapse(context.seconds / 20)
     wait_until(lambda: len(written(context, user)) > 10, PATIENCE, f"{user} has sent messages")
     behind.leave()
-    time.sleep(context.seconds / 40)
+    elapse(context.seconds / 40)
     job, sent, replied = forget(behind, user)
     change_leaders(behind)
     for sender in senders:  # however long node 3 is down, the delta must stay smaller than a full copy

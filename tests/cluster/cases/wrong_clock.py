@@ -4,7 +4,7 @@ deleted because of it, and timestamps are right."""
 import time
 import uuid
 
-from tests.lib.context import PATIENCE, expect, wait_until
+from tests.lib.context import PATIENCE, expect, stays, wait_until
 from tests.lib.members import ask
 from tests.lib.preload import Preload
 from tests.lib.rescue import served
@@ -62,9 +62,9 @@ def one_of_three(context):
         error = send(node, f"b{node.id}")
         expect(abs(error) < 10, f"node {node.id} stamps a message with a time that is {error} s wrong")
         preload.clock(0)
-    time.sleep(12)  # a pass of retention
+    pass_s = 12  # of retention
+    stays(lambda: all(count(node, f"b{node.id}") == 1 for node in cluster.nodes), pass_s, "the young messages stay")
     for node in cluster.nodes:
-        expect(count(node, f"b{node.id}") == 1, "a young message was deleted")
         wait_for_alarm(node, "clock_wrong", None)
 
 
@@ -82,8 +82,7 @@ def single(context):
     expect(send(node, "a") > 30 * DAY, "new messages follow the clock")
     status = node.ask("POST", "/v1/channels/2/a/deletes", {"before": "-30d"}).status
     expect(status == 503, f"a delete by age returned {status}")
-    time.sleep(2)
-    expect(count(node, "a") == 2, "a message has expired after the jump")
+    stays(lambda: count(node, "a") == 2, 2, "no message expires after the jump")
     served(node, "POST", f"/v1/alarms/{node.id}-clock_jumped:clear", {})
     wait_until(lambda: count(node, "a") == 1, PATIENCE, "the old message expires")
     expect(not alarms(node), "an alarm stays")

@@ -11,7 +11,19 @@ import subprocess
 import tempfile
 import time
 
-from tests.lib import LETHE_BENCH, LETHECTL, LETHED, Daemon, background, check, equal, run, wait_job, wait_until
+from tests.lib import (
+    LETHE_BENCH,
+    LETHECTL,
+    LETHED,
+    Daemon,
+    background,
+    check,
+    equal,
+    happens,
+    run,
+    wait_job,
+    wait_until,
+)
 
 from .lib import MAKE_CERTS, Client, raw
 
@@ -88,7 +100,7 @@ def logged(daemon, room, *wanted):
         return [line for line in daemon.log_text().splitlines() if f" {room}: " in line and "path=/readyz" not in line]
 
     wait_until(lambda: len(seen()) >= len(wanted), 60, f"{room} lines with {wanted}", pause=0.02)
-    time.sleep(0.1)
+    happens(lambda: len(seen()) > len(wanted), 0.1)
     lines = seen()
     equal(len(lines), len(wanted), lines)
     found = [[line for line in lines if words in line] for words in wanted]

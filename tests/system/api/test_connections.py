@@ -7,7 +7,7 @@ import socket
 import threading
 import time
 
-from tests.lib import Daemon, Failure, check, equal
+from tests.lib import PATIENCE, Daemon, Failure, check, elapse, equal, stays, wait_until
 
 from .lib import Client
 
@@ -117,22 +117,23 @@ def test_slow_clients(daemon):
             sock = socket.create_connection(("127.0.0.1", daemon.port), timeout=10)
             sock.sendall(start)
             slow.append(sock)
-    client, longest = Client(daemon), 0.0
-    alive, end = set(slow[:50]), time.monotonic() + 30
-    while alive and time.monotonic() < end:
+    client, alive, served_beside = Client(daemon), set(slow[:50]), []
+
+    def are_gone():
+        client.get("/livez", expect=200)
         for sock in list(alive):
             try:
                 sock.sendall(b"y")
             except OSError:
                 alive.discard(sock)
-        started = time.monotonic()
-        client.get("/livez", expect=200)
-        longest = max(longest, time.monotonic() - started)
-        time.sleep(0.5)
+        served_beside.append(len(alive))
+        return not alive
+
+    wait_until(are_gone, PATIENCE, "the slow clients are disconnected", pause=0.5)
     for sock in slow:
         sock.close()
-    equal(len(alive), 0, "slow clients that are still there after 30 s")
-    check(longest < 8, f"a fast client waited {longest:.1f} s")  # slow ones stay for 10 s
+    # Only the second write to a closed connection fails.
+    equal(served_beside[1], 50, "slow clients that were still connected after the first reply to a fast one")
 
 
 def test_long_upload(_daemon):
@@ -145,7 +146,7 @@ def test_long_upload(_daemon):
             )
             for _ in range(45):
                 sock.sendall(b"a" * 2000)
-                time.sleep(0.1)
+                elapse(0.1)
             reply = sock.recv(65536)
         check(reply.startswith(b"HTTP/1.1 201"), reply)
         equal(Client(daemon).page((2, "upload"))["last_seq"], 1)
@@ -172,8 +173,7 @@ def test_stops_with_waiting_reads(_daemon):
         readers.append(threading.Thread(target=ask, args=("soon", f"{target}{sent['log_index'] + 1}")))
         for reader in readers:
             reader.start()
-        time.sleep(0.6)  # longer than one slice of the wait
-        check(not answers, answers)
+        stays(lambda: not answers, 0.6, "the reads wait")  # longer than one slice of the wait
         Client(waited, record=False).send((1, "waits"))
         readers[-1].join(30)
         equal(answers["soon"].json["last_seq"], 2)

@@ -7,7 +7,7 @@ import os
 import pathlib
 import re
 
-from tests.lib import Daemon, check, equal, wait_job, wait_until
+from tests.lib import PATIENCE, Daemon, check, equal, wait_job, wait_until
 from tests.lib.daemon import SLOW_ALARMS
 
 from .lib import Client
@@ -181,7 +181,7 @@ def test_metrics_latency(_daemon):
         sync["channels"][0]["position"] = change["position"]
         with concurrent.futures.ThreadPoolExecutor(1) as pool:
             waiting = pool.submit(Client(daemon, record=False).post, "/v1/channels:sync?wait=30s", sync, expect=200)
-            wait_until(lambda: b"\nlethe_http_readers 1\n" in client.get("/metrics").body, 20, "the sync waits")
+            wait_until(lambda: b"\nlethe_http_readers 1\n" in client.get("/metrics").body, PATIENCE, "the sync waits")
             client.get("/v1/deletes", expect=200)
             client.delete("/v1/channels/1/timed/messages/1", expect=200)  # ends the wait
             waiting.result()

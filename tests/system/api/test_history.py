@@ -11,7 +11,7 @@ import socket
 import threading
 import time
 
-from tests.lib import Daemon, Failure, Reply, check, equal, happens, pairs_of, spans, wait_until
+from tests.lib import PATIENCE, Daemon, Failure, Reply, check, elapse, equal, happens, pairs_of, spans, wait_until
 
 from .lib import Client, lethectl, path_of, raw, seqs
 
@@ -57,7 +57,7 @@ def test_waits_are_limited_and_end_on_a_stop(_daemon):
     def read():
         reader = Client(daemon, record=False)
         while (reply := reader.post(path, body)).json.get("code") == "busy":  # the ninth had its place
-            time.sleep(0.02)
+            elapse(0.02)
         Client.replies.append(reply)
         answers.append(reply.status)
 
@@ -69,7 +69,7 @@ def test_waits_are_limited_and_end_on_a_stop(_daemon):
             thread.start()
 
         def refusal():
-            time.sleep(0.1)  # the others come first
+            elapse(0.1)  # the others come first
             reply = client.post(path.replace("45s", "50ms"), body)
             return reply.status == 503 and reply
 
@@ -127,7 +127,7 @@ class Tail:
             if "event" in fields:
                 self.events.append((fields["event"], fields.get("id"), json.loads(fields["data"])))
 
-    def wait(self, count, seconds=10):
+    def wait(self, count, seconds=PATIENCE):
         """Returns the first count events that are not `head`."""
 
         def told():
@@ -137,7 +137,7 @@ class Tail:
 
         return wait_until(told, seconds, f"{count} events", pause=0.01, ignore=Failure)[:count]
 
-    def find(self, wanted, seconds=10):
+    def find(self, wanted, seconds=PATIENCE):
         """Waits for an event. Returns False if there is none."""
         return happens(lambda: any(wanted(name, data) for name, _, data in self.events), seconds, pause=0.01)
 
@@ -175,7 +175,7 @@ def test_tail_has_messages_and_deletes(daemon):
             client.delete(f"{path_of(channel)}/messages?start_seq={last + 2}&end_seq={last + 3}", expect=200)
             client.send(channel, from_uid="u1", payload_encoding="json", payload={"a": "b\n"})
             client.delete(f"{path_of(channel)}/messages?start_seq={last + 6}&end_seq={last + 6}", expect=200)
-            time.sleep(0.05)
+            elapse(0.05)
             end = client.send(channel)["message_seq"]
             check(tail.find(lambda name, data: name == "message" and data["message_seq"] == end))
             events = list(tail.events)
@@ -442,7 +442,8 @@ def test_places_of_readers(_daemon):
                     sock.close()
             return False
 
-        wait_until(has_status, 12, f"a reply with {status}", pause=0.1)  # a tail writes something after 15 s
+        before_heartbeat_s = 12  # after 15 s, a tail writes something, and so notices a closed connection anyway
+        wait_until(has_status, before_heartbeat_s, f"a reply with {status}", pause=0.1)
 
     with Daemon("--http-max-connections", "8") as daemon:
         tail, body = "GET /v1/channels/2/a/messages:tail", known(Client(daemon), (2, "a"))

@@ -3,7 +3,7 @@
 import os
 import time
 
-from tests.lib import LETHECTL, Daemon, check, equal, wait_job, wait_until
+from tests.lib import LETHECTL, PATIENCE, Daemon, check, equal, wait_job, wait_until
 from tests.lib.guides import in_terminal
 
 from .lib import Client, lethectl, path_of, seqs
@@ -281,4 +281,4 @@ def test_only_admin_learns_why(_daemon):
             f'operator=ops method=PUT path={HOLDS}/secret channel_prefix=room- reason="secret suit" status=200',
             f'operator=ops method=DELETE path={HOLDS}/secret reason="all over" status=200',
         ):
-            wait_until(lambda: line in it.daemon.log_text(), 30, "the audit log has " + line)
+            wait_until(lambda: line in it.daemon.log_text(), PATIENCE, "the audit log has " + line)

@@ -3,9 +3,8 @@
 import json
 import re
 import socket
-import time
 
-from tests.lib import Daemon, check, equal
+from tests.lib import Daemon, check, elapse, equal
 
 from .lib import Client, raw
 
@@ -294,7 +293,7 @@ def test_long_heads(daemon):
         with socket.create_connection(("127.0.0.1", daemon.port), timeout=10) as sock:
             for start in range(0, len(head), size):
                 sock.sendall(head[start : start + size])
-                time.sleep(0.001)
+                elapse(0.001)
             equal(sock.recv(65536)[:12], b"HTTP/1.1 200", size)
 
 

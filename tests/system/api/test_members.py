@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Operations on nodes, as far as a single node can test them. tests/cluster has the rest."""
-from tests.lib import STEADY, Daemon, TemporaryCluster, check, equal, wait_until
+from tests.lib import PATIENCE, STEADY, Daemon, TemporaryCluster, check, equal, wait_until
 
 from .lib import Client
 
@@ -25,7 +25,9 @@ def test_only_a_request_changes_the_number_of_replicas(_daemon):
         equal(Client(daemon).post("/v1/admin/placement", {"replica_count": 2}, expect=202).json["replica_count"], 2)
         daemon.restart()
         wait_until(
-            lambda: Client(daemon).get("/v1/cluster", expect=200).json["replica_count"] == 2, 30, "the number stays"
+            lambda: Client(daemon).get("/v1/cluster", expect=200).json["replica_count"] == 2,
+            PATIENCE,
+            "the number stays",
         )
 
 

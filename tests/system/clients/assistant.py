@@ -35,6 +35,7 @@ from tests.lib import (
     ask,
     background,
     check,
+    elapse,
     equal,
     free_port,
     retry,
@@ -417,7 +418,7 @@ def test_parts_that_a_hold_keeps_are_no_answer(site):
 
     last_seq = site.node.ask("GET", user.path()).json["last_seq"]
     site.node.ask("DELETE", f"{user.path()}/messages/{last_seq}", expect=200)
-    wait_until(lambda: not Page(user).last["answering"], 10, "the deleted answer is not shown as a draft")
+    wait_until(lambda: not Page(user).last["answering"], PATIENCE, "the deleted answer is not shown as a draft")
 
 
 def test_a_repeated_question_is_stored(site):
@@ -549,7 +550,7 @@ def test_answers_that_outlast_the_erasure(site):
     equal(user.erase()["state"], "erased")
     calls[0].put(text)
     calls[1].put(END)
-    time.sleep(0.3)
+    elapse(0.3)
     process.terminate()  # it waits for its answers
     process.wait(PATIENCE)
     equal(site.found(text), {})

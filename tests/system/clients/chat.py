@@ -12,7 +12,6 @@ import secrets
 import sqlite3
 import sys
 import tempfile
-import time
 import types
 
 from tests.lib import (
@@ -26,6 +25,7 @@ from tests.lib import (
     ask,
     background,
     check,
+    elapse,
     equal,
     free_port,
     retry,
@@ -457,7 +457,7 @@ def test_a_removed_member_cannot_finish_a_request(_operator, ann, eve):
             )
             connection.request(method, path, headers={**eve.cookie, "Content-Length": len(body)})
             connections.append(connection)
-        time.sleep(0.5)  # if a request has not arrived by then, it is refused as well
+        elapse(0.5)  # if a request has not arrived by then, it is refused as well
         ann.ask("PUT", f"/api/rooms/{room}", {"name": "without Eve", "members": []})
         for connection in connections:
             connection.send(body)

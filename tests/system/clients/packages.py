@@ -9,7 +9,7 @@ import secrets
 import shutil
 import tempfile
 
-from tests.lib import BUILD, ROOT, check, equal, run, wait_until
+from tests.lib import BUILD, PATIENCE, ROOT, check, equal, run, wait_until
 from tests.lib.programs import CLIENT_PYTHON
 
 from .drivers import CLIENTS, COMPILED
@@ -99,7 +99,7 @@ def check_cache_of_readme(nodes, run_example, folder):
 
     node.insist("DELETE", f"{path}?start_seq=1&end_seq={seq}")
     check(mark not in run_example(), "the example shows a deleted text")
-    wait_until(lambda: not files_with_texts(), 30, "the deleted texts leave the files")
+    wait_until(lambda: not files_with_texts(), PATIENCE, "the deleted texts leave the files")
 
 
 def python_cache(nodes):

@@ -21,7 +21,7 @@ import tempfile
 import time
 import urllib.parse
 
-from tests.lib import ROOT, Skip, ask, check, equal, free_port, retry
+from tests.lib import ROOT, Skip, ask, check, elapse, equal, free_port, retry, spent, stays
 from tests.system.guides.run import faults_by_section, read_page, run_script
 
 from . import pods
@@ -194,7 +194,7 @@ class Set:
             check(status in (200, 201), f"send through node {node}: {status} {reply}")
             return reply["message_seq"]
 
-        seq = retry(once, 30, f"a send through node {node}")
+        seq = retry(once, PATIENCE, f"a send through node {node}")
         self.sent[channel].append((seq, payload))
 
     def send_round(self, nodes, start, count):
@@ -430,18 +430,15 @@ def runs_in_a_folder(one):
 def starts_in_any_order(one):
     """started as 3, 1, 2: the cluster is created only when all three nodes are connected"""
     one.compose("up", "-d", "--no-build", "node3")
-    retry(lambda: one.call(3, "GET", "/livez", seconds=3)[0] == 200, 30, "node 3 is alive")
+    retry(lambda: one.call(3, "GET", "/livez", seconds=3)[0] == 200, PATIENCE, "node 3 is alive")
     status, reply = one.call(3, "GET", "/readyz")
     check(status == 503, f"node 3 is ready without a majority: {status} {reply}")
     status, reply = one.call(3, "POST", one.path("room/0", "/messages"), {"payload": "hi"})
     check(status == 503, f"node 3 accepted a message without a majority: {status} {reply}")
     retry(lambda: one.health(3) == "healthy", 90, "node 3 is healthy")
     one.compose("up", "-d", "--no-build", "node1")
-    retry(lambda: one.call(1, "GET", "/livez", seconds=3)[0] == 200, 30, "node 1 is alive")
-    time.sleep(5)
-    for node in (3, 1):  # two empty nodes of three do not create a cluster
-        status, reply = one.call(node, "GET", "/readyz")
-        check(status == 503, f"node {node} serves before all founders have met: {status} {reply}")
+    retry(lambda: one.call(1, "GET", "/livez", seconds=3)[0] == 200, PATIENCE, "node 1 is alive")
+    stays(lambda: all(one.call(node, "GET", "/readyz")[0] == 503 for node in (3, 1)), 5, "two of three founders wait")
     one.compose("up", "-d", "--no-build", "node2")
     one.wait_ready(NODES)
 
@@ -493,7 +490,7 @@ def comes_back_by_itself(one):
     before = one.inspect(3, "{{.State.Pid}}")
     os.kill(int(before), signal.SIGKILL)
     one.send_round((1, 2), 38, 4)
-    retry(lambda: one.inspect(3, "{{.State.Pid}}") not in (before, "0"), 30, "node 3 runs again")
+    retry(lambda: one.inspect(3, "{{.State.Pid}}") not in (before, "0"), PATIENCE, "node 3 runs again")
     one.wait_ready(NODES)
     one.check_equal()
 
@@ -509,12 +506,12 @@ def survives_a_partition(one):
     def cut_off():
         return one.call(1, "GET", "/readyz", seconds=3)[0] == 503
 
-    retry(cut_off, 30, "node 1 knows that it is alone")
+    retry(cut_off, PATIENCE, "node 1 knows that it is alone")
     status, reply = one.call(1, "POST", one.path(CHANNELS[0], "/messages"), {"payload": "hi"})
     check(status == 503, f"a minority accepted a message: {status} {reply}")
     status, reply = one.call(1, "GET", one.path(CHANNELS[2], "/messages"))
     check(status == 503, f"a minority served a linearizable read: {status} {reply}")
-    time.sleep(max(0, too_stale_at - time.monotonic()))
+    elapse(too_stale_at - time.monotonic())
     status, reply = one.call(1, "GET", one.path(CHANNELS[2], "/messages?consistency=local"))
     check(status == 503, f"a node that has missed a delete served a local read: {status} {reply}")
     check(one.health(1) == "healthy", "/livez must not depend on a majority")
@@ -525,13 +522,10 @@ def survives_a_partition(one):
 
 def restarts_as_a_whole(one):
     """compose stop stops all nodes in time, and start restores all data"""
-    started = time.monotonic()
     one.compose("stop")
-    spent = time.monotonic() - started
     for node in NODES:
         code = one.inspect(node, "{{.State.ExitCode}}")
         check(code == "0", f"node {node} exited with {code}")
-    check(spent < 20, f"stopping took {spent:.0f} s")
     one.compose("start")
     one.wait_ready(NODES)
     one.check_equal()

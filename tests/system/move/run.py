@@ -25,6 +25,7 @@ from tests.lib import (
     TemporaryCluster,
     background,
     check,
+    elapse,
     equal,
     free_port,
     run,
@@ -105,7 +106,7 @@ class Writer:
             # Most writes are for the rooms that move next, or have just moved.
             front = int(self.session.ask("SELECT coalesce(min(id), 0) FROM rooms WHERE store <> 'lethe';")[0])
             self.write(self.random.choice([room for room in self.rooms if abs(room - front) < 50]), f"new {number}")
-            time.sleep(0.01)
+            elapse(0.01)
 
     def write(self, room, text):
         began = time.monotonic()
@@ -113,7 +114,7 @@ class Writer:
             self.session.ask("COMMIT;")
             self.counts[store] += 1
             check(time.monotonic() - began < 2 * PATIENCE, f"room {room} takes no writes")
-            time.sleep(0.1)
+            elapse(0.1)
 
         messages = self.rooms[room]
         action = self.random.choice(("send", "edit", "delete")) if messages else "send"

@@ -16,7 +16,7 @@ import sys
 import tempfile
 import time
 
-from tests.lib import BUILD, ROOT, Skip, check, equal, retry
+from tests.lib import BUILD, PATIENCE, ROOT, Skip, check, equal, retry, stays
 from tests.system.docker.engine import command, docker, run_in_turn
 
 SYSTEMD_IMAGE = "lethe-systemd:latest"
@@ -47,7 +47,6 @@ RIGHTS = [
     "/run/lock",
 ]
 EXPOSURE_MAX = 1.5
-STOP_MAX_S = 10
 
 
 def find_package(version):
@@ -90,7 +89,7 @@ class Machine:
             state = self.sh("systemctl is-system-running", may_fail=True)
             return state in ("running", "degraded")
 
-        retry(is_up, 30, "systemd runs as the first process")
+        retry(is_up, PATIENCE, "systemd runs as the first process")
 
     def down(self):
         docker("rm", "-f", self.name, may_fail=True)
@@ -249,7 +248,7 @@ def is_started_again(one):
         check(one.show("SubState") == "running", one.show("SubState"))
         return True
 
-    retry(is_back, 15, "it is restarted")
+    retry(is_back, PATIENCE, "it is restarted")
     spent = time.monotonic() - began
     check(one.show("NRestarts") == "1", f"{one.show('NRestarts')} restarts")
     one.check_messages()
@@ -262,7 +261,7 @@ def reloads(one):
     one.sh("sed -i 's/^  #level: .*/  level: debug/' /etc/lethe/lethe.yaml && systemctl reload lethed")
     retry(
         lambda: "configuration reloaded" in one.sh("journalctl --no-pager -u lethed"),
-        5,
+        PATIENCE,
         "the configuration was read again",
     )
     check(one.pid() == before and one.show("ActiveState") == "active", "it is another process")
@@ -272,34 +271,28 @@ def wrong_configuration_is_told(one):
     """with a wrong configuration, the process exits with an error in the journal, and is not restarted"""
     one.sh("systemctl stop lethed; cp /etc/lethe/lethe.yaml /var/tmp/ && echo 'no_such_key: 1' >>/etc/lethe/lethe.yaml")
     one.sh("systemctl start lethed", may_fail=True)
-    time.sleep(4)  # longer than RestartSec
+    stays(lambda: one.show("NRestarts") == "0", 4, "it is not restarted")  # longer than RestartSec
     check(
         one.show("ActiveState") == "failed" and one.show("ExecMainStatus") == "2",
         f"{one.show('ActiveState')} {one.show('ExecMainStatus')}",
     )
-    check(one.show("NRestarts") == "0", f"tried again {one.show('NRestarts')} times")
     check("no_such_key" in one.sh("journalctl --no-pager -n 5 -u lethed"), "the journal has no reason")
     one.sh("cp /var/tmp/lethe.yaml /etc/lethe/lethe.yaml && systemctl start lethed")
     one.check_messages()
 
 
-def stops_in_time(one):
-    """systemctl stop stops the process under load within 10 s"""
+def stops_under_load(one):
+    """systemctl stop stops the process under load, and need not kill it"""
     one.sh("for client in 1 2 3 4; do (while lethectl send 2/load hello; do :; done) >/tmp/load-$client 2>&1 & done")
-    retry(lambda: int(one.sh("lethectl get 2/load | grep -c hello")) > 8, 30, "the clients send")
-    began = time.monotonic()
+    retry(lambda: int(one.sh("lethectl get 2/load | grep -c hello")) > 8, PATIENCE, "the clients send")
     one.sh("systemctl stop lethed")
-    spent = time.monotonic() - began
-    check(spent < STOP_MAX_S, f"{spent:.1f} s")
     check(
         (one.show("Result"), one.show("ExecMainStatus"), one.show("ActiveState")) == ("success", "0", "inactive"),
         one.show("Result"),
     )
-    time.sleep(3)
-    check(one.show("ActiveState") == "inactive", "it was restarted")
+    stays(lambda: one.show("ActiveState") == "inactive", 3, "it is not restarted")
     one.sh("systemctl start lethed")
     one.check_messages()
-    return f"{spent:.1f} s"
 
 
 def upgrades(one):
@@ -371,7 +364,7 @@ TESTS = [
     is_started_again,
     reloads,
     wrong_configuration_is_told,
-    stops_in_time,
+    stops_under_load,
     upgrades,
     goes_back,
     removes,

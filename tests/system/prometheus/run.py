@@ -25,6 +25,7 @@ from tests.lib import (
     check,
     equal,
     free_port,
+    happens,
     retry,
     run,
     tests_in,
@@ -432,7 +433,7 @@ def test_an_outage_is_reported_while_it_lasts(cluster):
             stack.callback(client.join)
             stack.callback(over.set)
         retry(lambda: prometheus.healthy_targets() == 3, 60, "Prometheus scrapes three nodes")
-        time.sleep(10)  # longer than 2 minutes of the rules
+        happens(prometheus.firing, 10, pause=1)  # longer than 2 minutes of the rules
         check(prometheus.firing() == set(), f"alerts without a reason: {prometheus.firing()}")
         for node in cluster.nodes[1:]:
             node.kill()

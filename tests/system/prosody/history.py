@@ -13,7 +13,7 @@ import sqlite3
 import sys
 import time
 
-from tests.lib import PATIENCE, Runner, check, equal, happens, wait_until
+from tests.lib import PATIENCE, Runner, check, elapse, equal, happens, wait_until
 
 from .client import MUC, Client, destroy_xml, error_of, form, message_xml
 from .server import HOST, ROOMS
@@ -288,7 +288,7 @@ class History:
         if len(self.ticks) < MAX_TICKS:
             self.ticks.append(int(time.time() + 0.02) + 1)
             self.note("the time is", self.ticks[-1])
-            time.sleep(self.ticks[-1] + 0.02 - time.time())
+            elapse(self.ticks[-1] + 0.02 - time.time())
 
     def end_before(self, tick):
         """An inclusive end for all that is before a tick. Prosody 0.12 has whole seconds, and rounds this down. The SQL

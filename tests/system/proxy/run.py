@@ -32,6 +32,7 @@ from tests.lib import (
     ask,
     background,
     check,
+    elapse,
     equal,
     free_port,
     retry,
@@ -137,7 +138,7 @@ class Proxy:
                 is_from_proxy = reply.status == 500 and reply.body.startswith(b"<html>")  # seen when a node is killed
                 check(reply.status in (502, 503, 504) or is_from_proxy, reply)
             self.repeated += 1
-            time.sleep(0.1)
+            elapse(0.1)
         raise Failure(f"{request[:2]} failed {TRIES} times")
 
 
@@ -168,7 +169,7 @@ class Tail:
                 pass
             finally:
                 connection.close()
-            time.sleep(0.1)
+            elapse(0.1)
 
     def take(self, event):
         self.headers["Last-Event-ID"] = event["id"]
@@ -246,11 +247,12 @@ def test_tail(proxy, cluster):
     proxy.repeat("POST", f"{path}/messages", {"payload": "hi", "client_msg_no": "0"})
     tails = [Tail(proxy, port, path, 1) for port in (cluster.node(1).port, proxy.port)]
     retry(lambda: all(tail.connects for tail in tails), 60, "both tails are open")
+    before_heartbeat_s = 14  # the heartbeat would push an event through a proxy that holds it back
     for count in range(1, 10):
         proxy.repeat(
             "POST", f"{path}/messages", {"payload": "hi", "client_msg_no": str(count)}, port=cluster.node(1).port
         )
-        retry(lambda: all(len(tail.seen) == count for tail in tails), 14, "the event arrives")
+        retry(lambda: all(len(tail.seen) == count for tail in tails), before_heartbeat_s, "the event arrives")
     for tail in tails:
         tail.is_ended = True
     # A proxy that holds events back does so for 40 or 200 ms each time. A busy machine delays only some of them.

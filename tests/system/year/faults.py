@@ -3,7 +3,7 @@
 traffic. None restarts db1, so that its memory can be observed."""
 import time
 
-from tests.lib import Failure, check, wait_until
+from tests.lib import Failure, check, elapse, wait_until
 from tests.lib.faults import Strace
 
 from .machines import SLOTS
@@ -58,7 +58,7 @@ class Faults:
         end = time.monotonic() + self.random.uniform(least, most)
         while time.monotonic() < end and not unless():
             self.life.look()
-            time.sleep(0.1)
+            elapse(0.1)
 
     # ---- processes -------------------------------------------------------------------------------
     def kill(self):

@@ -15,7 +15,7 @@ import tempfile
 import threading
 import time
 
-from tests.lib import BUILD, NEXT, Failure, Runner, Skip, check, run, tests_in, wait_until
+from tests.lib import BUILD, NEXT, Failure, Runner, Skip, check, elapse, run, tests_in, wait_until
 from tests.lib.daemon import SLOW_ALARMS
 from tests.lib.guides import YOURS, cron_command
 from tests.lib.preload import Clocks, asan_options
@@ -140,7 +140,7 @@ class Life:
         """Steps all clocks by a day. The teams and cron then work in their threads, beside the body of the `with`.
 
         changes_keys: the teams fetch no certificate until the operator has saved the new keys."""
-        time.sleep(max(0, self.day_began_at + DAY_SECONDS_MIN - time.monotonic()))
+        elapse(self.day_began_at + DAY_SECONDS_MIN - time.monotonic())
         self.today, self.event, self.day_began_at = self.today + 1, event, time.monotonic()
         self.has_all_keys = not changes_keys
         self.clocks.step(DAY)

@@ -12,7 +12,7 @@ import os
 import random
 import time
 
-from tests.lib import PATIENCE, Failure, check, equal, wait_until
+from tests.lib import PATIENCE, Failure, check, elapse, equal, wait_until
 from tests.lib.programs import CLIENT_PYTHON
 from tests.system.clients.drivers import ProcessDriver, typescript_options
 
@@ -446,7 +446,7 @@ class Tenant:
         end = time.monotonic() + PATIENCE
         while difference := self.difference_in_index(self.app("update_index", self.consumer, self.prefix)):
             check(time.monotonic() < end, f"the index of {self.name} {difference}")
-            time.sleep(0.2)
+            elapse(0.2)
 
     def difference_in_index(self, rows):
         """rows: [channel, seq, text]. Returns a text, or None if the index is right."""
