@@ -25,8 +25,12 @@ jobs:
           # As root and with a browser, so this runs what ci.yml skips.
           - { command: make test test-all, groups: ui }
           - { command: make year, groups: test test-all }
-          # All cluster tests in full, all mutants, more seeds, and running nodes with sanitizers.
-          - { command: make soak, groups: ui go postgresql }
+          - { command: make soak-cluster }
+          - { command: make soak-sim }
+          - { command: make soak-mutants }
+          - { command: make soak-suites, groups: ui go postgresql }
+          - { command: make soak-address }
+          - { command: make soak-thread }
           # Five minutes for each fuzzer.
           - { command: make fuzz SECONDS=300, groups: fuzz }
           - { command: make deb-check LETHE_NO_SKIP=1, groups: test test-all }

@@ -17,7 +17,7 @@ Test it (tests/README.md)
   make test-all     a quarter of an hour: all other tests of CI, with more tools
   make unit         one kind of tests; also: make scenario, make sim, make cluster,
                     make api-check, make fuzz, make mutants
-  make soak         more tests, with new seeds, for two hours
+  make soak         more tests, with new seeds, for three hours
 Measure it
   make bench-quick  compare with the stored results; with other systems: make bench-compare
 

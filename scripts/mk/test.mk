@@ -6,7 +6,7 @@
 ASAN := SANITIZE=address,undefined BUILD=$(BUILD)-address-undefined
 TSAN := SANITIZE=thread BUILD=$(BUILD)-thread
 # RocksDB is not instrumented: what it does inside is not ours to judge.
-TSAN_OPTIONS_OURS := halt_on_error=1 suppressions=$(CURDIR)/tests/lib/c/tsan.supp
+export TSAN_OPTIONS ?= halt_on_error=1 suppressions=$(CURDIR)/tests/lib/c/tsan.supp
 THREADED_MODULES := sys net
 # Suites with several threads in other modules. `make soak` runs all of http, which repeats `server` over TLS.
 THREADED_SUITES := store/threads msg/threads node/real \
@@ -58,9 +58,9 @@ test-all: ## a quarter of an hour: install more tools, and run the tests of CI t
 	       "nice: lint" "nice: sim N=300" "nice: sim-rocks N=20"
 
 unit-threads: threaded-programs
-	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" scripts/run-programs $$((2 * $(JOBS))) $(THREADED_MODULES:%=$(BUILD)/unit/%)
+	$(Q)scripts/run-programs $$((2 * $(JOBS))) $(THREADED_MODULES:%=$(BUILD)/unit/%)
 	$(Q)for suite in $(THREADED_SUITES); do \
-	    T=$$suite TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(BUILD)/unit/$${suite%/*} || exit 1; \
+	    T=$$suite $(BUILD)/unit/$${suite%/*} || exit 1; \
 	done
 
 # The counters are atomic, because threads would else lose counts, from which gcov derives those of other lines. A

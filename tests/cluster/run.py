@@ -49,7 +49,11 @@ def run_in_context(test, options, seconds):
         raise
     except Exception as fault:
         kept = os.path.join(BUILD, "cluster", f"{name_of(test)}-{options.seed}")
-        fault.add_note(f"{context.tails(options.tail)}\nseed {options.seed}; history and logs: {kept}")
+        fault.add_note(f"{context.tails(options.tail)}\nhistory and logs: {kept}")
+        fault.add_note(
+            f"to repeat: BUILD={os.path.relpath(BUILD)} python3 -m {__spec__.name} --only {name_of(test)} "
+            f"--seed {options.seed} --seconds {seconds:g}"
+        )
         raise
     finally:
         context.close(kept)
