@@ -23,8 +23,8 @@ info:
     of text/html without `X-Request-Id`, with the status 400, 413, 414, 431, 501 or 505. Every request may have
     an `X-Request-Id` and a `traceparent` (W3C Trace Context); both appear in the server's log. An invalid
     `traceparent` is ignored. Every reply has `Lethe-Degraded: true` while its node is slow, and clients should ask
-    other nodes. Operations on the insides of a cluster have `x-stability: unstable`, and may change before
-    version 1.0. All others only get additions. `x-errors` lists the codes of an operation, or of the items in its reply,
+    other nodes. Operations with `x-stability: unstable` may change before version 1.0. All others only get
+    additions. `x-errors` lists the codes of an operation, or of the items in its reply,
     besides those in `x-common` of the schema `Code`. `x-example` completes its example in the reference.
   license:
     name: Apache-2.0
@@ -719,9 +719,11 @@ paths:
       operationId: listChannels
       x-example:
         query: channel_prefix=room-&channel_type=2
+      x-stability: unstable
       tags:
       - channels
       summary: Lists channels by name, or those of a prefix by their last message.
+      description: This operation may change before version 1.0.
       parameters:
       - name: channel_type
         in: query
@@ -1209,9 +1211,11 @@ paths:
   /v1/retention:
     get:
       operationId: listRules
+      x-stability: unstable
       tags:
       - channels
       summary: Lists the retention rules. A token for a prefix sees those that are inside it.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -1232,6 +1236,7 @@ paths:
     put:
       operationId: setRule
       x-errors: [conflict]
+      x-stability: unstable
       tags:
       - channels
       summary: Sets a rule that gives retention limits to all present and future channels of a type and prefix.
@@ -1242,6 +1247,7 @@ paths:
         some channels cannot replace or remove a rule that an unlimited token has set (403). The reply is 409
         if there are 256 other rules, or 16 inside the prefix of a token for some channels. After 200, the rule is in force
         in all slots. After 504, repeat the request; if the list shows the change, the cluster also completes it by itself.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/rule'
       - $ref: '#/components/parameters/pretty'
@@ -1273,9 +1279,11 @@ paths:
     delete:
       operationId: removeRule
       x-errors: [not_found]
+      x-stability: unstable
       tags:
       - channels
       summary: Removes a retention rule. After 200 or 404, it deletes nothing more in any slot.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/rule'
       - $ref: '#/components/parameters/pretty'
@@ -1296,9 +1304,11 @@ paths:
   /v1/admin/holds:
     get:
       operationId: listHolds
+      x-stability: unstable
       tags:
       - admin
       summary: Lists the legal holds.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -1319,6 +1329,7 @@ paths:
     put:
       operationId: setHold
       x-errors: [conflict]
+      x-stability: unstable
       tags:
       - admin
       summary: Sets a legal hold on all present and future channels that match a filter.
@@ -1328,6 +1339,7 @@ paths:
         Sends, reads and exports continue. After 504, repeat the request; if the list shows the hold, the cluster also
         completes it by itself. The reply is 409 if the name belongs to a hold with another filter or reason, or if there
         are 256 other holds.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/hold_name'
       - $ref: '#/components/parameters/pretty'
@@ -1360,6 +1372,7 @@ paths:
       x-errors: [not_found]
       x-example:
         query: reason=settled
+      x-stability: unstable
       tags:
       - admin
       summary: Lifts a legal hold. After 200 or 404, no slot has it.
@@ -1368,6 +1381,7 @@ paths:
         not repeated: send them again, a job with a new `salt`. `GET /v1/jobs?state=held` lists those jobs for as long as the
         cluster has any hold, and for at least `delete_log.retention_days` after that. A dry run counts the messages that
         retention rules, the limits of channels and ttls would delete now. It reads every channel of the hold.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/hold_name'
       - name: reason
@@ -1400,9 +1414,11 @@ paths:
   /v1/consumers:
     get:
       operationId: listConsumers
+      x-stability: unstable
       tags:
       - consumers
       summary: Lists the consumers. A token for a prefix sees those whose filter is inside it.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -1423,6 +1439,7 @@ paths:
     put:
       operationId: setConsumer
       x-errors: [bad_position, unknown_history, conflict, not_found]
+      x-stability: unstable
       tags:
       - consumers
       summary: Creates a consumer, or confirms that it has applied all changes up to a cursor.
@@ -1434,6 +1451,7 @@ paths:
         can create a consumer, or start one again after a restore. Errors: 400: the cursor has another filter or lies in the
         future; 409: the cursor is of another feed, the consumer has another filter, or there are 64 others (8 of a token
         for some channels); 410: the cursor is from before a restore; 507: the disk is nearly full.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/consumer_name'
       - $ref: '#/components/parameters/pretty'
@@ -1463,9 +1481,11 @@ paths:
     get:
       operationId: getConsumer
       x-errors: [not_found]
+      x-stability: unstable
       tags:
       - consumers
       summary: Returns a consumer, and the cursor at which it continues.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/consumer_name'
       - $ref: '#/components/parameters/pretty'
@@ -1486,10 +1506,13 @@ paths:
     delete:
       operationId: removeConsumer
       x-errors: [not_found]
+      x-stability: unstable
       tags:
       - consumers
       summary: Removes a consumer. Needs the token that created it, or the role `admin`.
-      description: Deletes, jobs and new certificates no longer include it.
+      description: >-
+        Deletes, jobs and new certificates no longer include it.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/consumer_name'
       - $ref: '#/components/parameters/pretty'
@@ -1510,9 +1533,11 @@ paths:
   /v1/cluster:
     get:
       operationId: getCluster
+      x-stability: unstable
       tags:
       - cluster
       summary: Returns the state of the cluster, as this node sees it.
+      description: This operation may change before version 1.0.
       parameters:
       - name: reports
         in: query
@@ -1852,6 +1877,7 @@ paths:
     put:
       operationId: setRetention
       x-errors: [conflict]
+      x-stability: unstable
       tags:
       - channels
       summary: Sets the retention limits of a channel. All limits are replaced.
@@ -1860,6 +1886,7 @@ paths:
         `retention`, reason: the name of the limit). This happens within seconds; `max_messages` and `max_bytes` may
         be exceeded by 1/64. A lower limit of a rule (`/v1/retention`) wins, unless `override_rules` is set.
         `in_force` of the reply shows the result. Ages are measured with the median of the nodes' clocks, so one wrong clock deletes nothing early.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -1898,9 +1925,11 @@ paths:
           $ref: '#/components/responses/Error'
     get:
       operationId: getRetention
+      x-stability: unstable
       tags:
       - channels
       summary: Returns the retention limits of a channel, and those in force.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -1932,11 +1961,13 @@ paths:
           $ref: '#/components/responses/Error'
     delete:
       operationId: removeRetention
+      x-stability: unstable
       tags:
       - channels
       summary: Removes all retention limits of a channel, so that only the rules apply.
       description: >-
         If the channel has overridden rules, they now delete its older messages. `dry_run` counts these.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -2000,11 +2031,9 @@ paths:
     post:
       operationId: compactAllLogs
       x-errors: [not_found]
-      x-stability: unstable
       tags:
       - admin
       summary: Removes applied entries from the Raft logs of all slots, or of one.
-      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2037,11 +2066,9 @@ paths:
         body: {node: 9}
         status: 404
         because: node 9 has no replica
-      x-stability: unstable
       tags:
       - admin
       summary: Starts a full copy of a slot to one node.
-      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/slot_number'
       - $ref: '#/components/parameters/pretty'
@@ -2149,6 +2176,7 @@ paths:
       x-errors: [not_found, conflict]
       x-example:
         output: backup.lethe
+      x-stability: unstable
       tags:
       - admin
       summary: Returns a full or a differential backup, for `lethed restore`.
@@ -2157,6 +2185,7 @@ paths:
         acknowledged before the request, and no deleted message. Without `slot`, the node must hold all slots (409 otherwise).
         `lethectl backup` works with any cluster, and continues if a node fails. If a slot cannot be read after the reply has
         begun, the connection is closed before the end of the body. `lethectl backup verify` checks a saved reply.
+        This operation may change before version 1.0.
       parameters:
       - name: since_index
         in: query
@@ -2201,12 +2230,14 @@ paths:
         body: {cluster_id: 680f978c753e42c5, full: true, ended_at: 1767225600000}
         status: 409
         because: that backup is of another cluster
+      x-stability: unstable
       tags:
       - admin
       summary: Records that you have saved a complete backup, for `last_backup` of `/v1/cluster`.
       description: >-
         The token needs the same roles as for the backup. The reply is 409 if the backup is of another cluster.
         `lethectl backup --file` and `lethectl backup record` send this request.
+        This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2272,6 +2303,7 @@ paths:
       x-example:
         status: 409
         because: the job has ended
+      x-stability: unstable
       tags:
       - admin
       summary: >-
@@ -2279,6 +2311,7 @@ paths:
         nodes is reverted: slots and states become what they were before, and a node that was being added
         leaves again. After a cancelled delete of a user's messages, those that are deleted stay deleted, and the user
         is no longer blocked.
+      description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/job_id'
       - $ref: '#/components/parameters/pretty'
@@ -2333,6 +2366,7 @@ paths:
   /v1/jobs:
     get:
       operationId: listJobs
+      x-stability: unstable
       tags:
       - admin
       summary: >-
@@ -2341,6 +2375,7 @@ paths:
         Jobs that delete messages come in pages. A token for some channels sees those that it has begun. For `admin`, the first
         page also has the last nine changes of the cluster's nodes, and the checks and compactions of each node, which are lost
         when it restarts. `limit` does not count these. A page can have fewer jobs than `limit`, or none, although `more` is true.
+        This operation may change before version 1.0.
       parameters:
       - name: state
         in: query
