@@ -10,6 +10,18 @@ sql() {
     psql --no-psqlrc --quiet --no-align --tuples-only --set ON_ERROR_STOP=1 --set FETCH_COUNT=1000 "$@"
 }
 
+# Prints the channels that Lethe already has for rooms which have not begun to move, for example from a trial. The
+# import would take their seqs for its own: it would keep their texts, and drop each message whose seq was deleted.
+used_channels() {
+    channels=$(lethectl channel list --channel-type 2 --channel-prefix room- -o ndjson) || return
+    {
+        echo "CREATE TEMPORARY TABLE used (id bigint); COPY used FROM STDIN;"
+        printf '%s\n' "$channels" |
+            jq -r 'select(.last_seq > 0) | .channel_id | capture("^room-(?<id>[0-9]{1,18})$").id'
+        printf '%s\n' '\.' "SELECT 'room-' || id FROM used JOIN rooms USING (id) WHERE store = 'postgres';"
+    } | sql
+}
+
 # Step 1: stop the writes to some rooms, and print their ids. Rooms that an earlier run has left come first. The UPDATE
 # waits for the writes in progress, because they hold a lock on their room.
 freeze() {
@@ -54,6 +66,12 @@ WITH switched AS (
 SELECT count(*) FROM switched;
 END
 }
+
+used=$(used_channels)
+if [ -n "$used" ]; then
+    printf 'move-rooms: these channels have been used, so no room can move into them:\n%s\n' "$used" >&2
+    exit 1
+fi
 
 failures=0
 while :; do

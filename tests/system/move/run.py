@@ -20,6 +20,7 @@ from tests.lib import (
     BIN,
     PATIENCE,
     ROOT,
+    Daemon,
     Runner,
     Skip,
     TemporaryCluster,
@@ -227,6 +228,20 @@ def test_a_running_chat_moves():
             f"{compare(session, rooms, environment):,} messages are equal; {counts['postgres']} writes to PostgreSQL, "
             f"{counts['lethe']} to Lethe; the slowest took {max(writer.longest_wait for writer in writers):.1f} s"
         )
+
+
+def test_a_room_whose_channel_was_used_stays():
+    """after a trial whose messages were deleted, the import would take the real ones for deleted"""
+    with postgresql() as environment, Daemon() as node, Session(environment) as session:
+        environment["LETHE_SERVER"] = node.address
+        session.ask(TABLES + PREPARE + "INSERT INTO rooms VALUES (7);")
+        session.ask("INSERT INTO messages (room, sender, sent_at, body) VALUES (7, 'ann', '2020-01-01', 'hi');")
+        node.ask("POST", "/v1/channels/2/room-7/messages", {"payload": "a trial"}, expect=201)
+        node.ask("DELETE", "/v1/channels/2/room-7/messages/1", expect=200)
+
+        code, _, err = run([MOVER], may_fail=True, **environment)
+        equal(session.ask("SELECT store, body FROM rooms JOIN messages ON room = rooms.id;"), ["postgres|hi"])
+        check(code == 1 and "room-7" in err, code, err)
 
 
 if __name__ == "__main__":
