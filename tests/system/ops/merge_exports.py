@@ -96,3 +96,19 @@ def test_bad_input_is_refused():
     ):
         code, _, err = merge(erased_users="", **good | wrong)
         check(code == 1 and error in err, f"{wrong}: {code} {err}")
+
+
+def test_no_editor_hides_an_erased_user():
+    """a name that matches nothing by mistake would bring the user's messages back"""
+    record = text_of([record_of("a", 1, 1)])
+    good = {"cluster": text_of([HOLE]), "backup": text_of([MESSAGE]), "delete_log": record, "mistake": record}
+    for users, error in (
+        ("\ufeffbob\r\n", "0 of 1"),
+        ("ann\n\n\ufeffbob", "0 of 1"),
+        ("bob \n", "0 of 1"),
+        ("bob\t\n", "control character"),
+        ("ann\rbob\r", "control character"),
+        ("b\0o\0b\0", "control character"),  # UTF-16
+    ):
+        code, out, err = merge(erased_users=users, **good)
+        check(code == 1 and error in err and "payload" not in out, f"{users!r}: {code} {err}")
