@@ -83,7 +83,7 @@ check_ports() {
     fi
     for port in $((http_port + $1 - 1)) $((peer_port + $1 - 1)); do
         code=0
-        curl -s -m 1 -o /dev/null "http://127.0.0.1:$port/" || code=$?
+        curl -s --noproxy '*' -m 1 -o /dev/null "http://127.0.0.1:$port/" || code=$?
         # 7: the connection was refused
         [ "$code" = 7 ] || die "port $port of node $1 is in use: stop the other process, or set HTTP_PORT and PEER_PORT"
     done
@@ -118,7 +118,7 @@ check_started() {
 # wait_ready N: waits at most 30 s; fails if a started node exits
 wait_ready() {
     tries=0
-    until curl -fs -m 2 -o /dev/null "http://$(http_of "$1")/readyz"; do
+    until curl -fs --noproxy '*' -m 2 -o /dev/null "http://$(http_of "$1")/readyz"; do
         tries=$((tries + 1))
         check_started
         [ "$tries" -lt 150 ] || die "node $1 is not ready after 30 s: see $dir/$1.log"
@@ -149,7 +149,7 @@ stop() {
 
 say_node() {
     if pid=$(pid_of "$1"); then
-        ready=$(curl -s -m 5 "http://$(http_of "$1")/readyz" || echo "no answer")
+        ready=$(curl -s --noproxy '*' -m 5 "http://$(http_of "$1")/readyz" || echo "no answer")
     else
         pid=- ready="not running"
     fi

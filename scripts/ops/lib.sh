@@ -31,6 +31,10 @@ die() {
     exit "$code"
 }
 
+# A line break in the token would begin another header.
+[ "$(printf %s "${LETHE_TOKEN:-}" | LC_ALL=C tr -d '!-~' | wc -c)" = 0 ] ||
+    die 2 "LETHE_TOKEN must be printable ASCII without spaces"
+
 usage_error() {
     die 2 "$*; try --help"
 }
@@ -105,17 +109,7 @@ server_list() {
     echo "$ops_servers" | tr ',' '\n' | sed -e 's,^ *http://,,' -e 's,[/ ]*$,,' -e '/^$/d'
 }
 
-# The token is passed on standard input, because other users can read command lines.
-curl_secrets() {
-    if [ -n "${LETHE_TOKEN:-}" ]; then
-        printf 'header = "Authorization: Bearer %s"\n' "$LETHE_TOKEN"
-    fi
-    if [ -n "${LETHE_CACERT:-}" ]; then
-        printf 'cacert = "%s"\n' "$LETHE_CACERT"
-    fi
-}
-
-# get_from SERVER PATH [ACCEPT]: sends one GET request. Sets ops_status, and writes the reply to the files
+# get_from SERVER PATH [HEADER]: sends one GET request. Sets ops_status, and writes the reply to the files
 # reply and head. ops_status is 0 if there was no reply.
 get_from() {
     : >"$ops_reply"
@@ -124,17 +118,19 @@ get_from() {
     https://*) ops_url=$1$2 ;;
     *) ops_url=http://$1$2 ;;
     esac
-    ops_status=$(curl_secrets | curl -sS -K - -m "$ops_timeout" --connect-timeout 3 \
-        -H "Accept: ${3:-application/json}" -o "$ops_reply" -D "$ops_head" -w '%{http_code}' "$ops_url" \
-        2>"$ops_dir/error") || ops_status=0
+    ops_authorization=${LETHE_TOKEN:+Authorization: Bearer $LETHE_TOKEN}
+    ops_status=$(printf '%s\n' "Accept: application/json" "${3:-}" "$ops_authorization" |
+        curl -q -sS --noproxy '*' -H @- ${LETHE_CACERT:+--cacert "$LETHE_CACERT"} -m "$ops_timeout" \
+            --connect-timeout 3 -o "$ops_reply" -D "$ops_head" -w '%{http_code}' "$ops_url" 2>"$ops_dir/error") ||
+        ops_status=0
 }
 
-# get PATH [ACCEPT]: tries the servers in turn until one replies with 2xx; skips those that cannot be
+# get PATH: tries the servers in turn until one replies with 2xx; skips those that cannot be
 # reached or reply with 503. Exits with the problem on any other reply.
 get() {
     ops_refusal=
     for one in $(server_list); do
-        get_from "$one" "$@"
+        get_from "$one" "$1"
         case $ops_status in
         2*) return 0 ;;
         0) ;;

@@ -226,6 +226,19 @@ def test_a_stranger_at_an_announced_address_gets_no_token():
     check({request[3] for request in node.requests} == {"Bearer secret"}, node.requests)
 
 
+def test_the_token_goes_only_to_the_server():
+    """as with lethectl, neither a proxy of the environment nor the settings of curl get it"""
+    with tempfile.TemporaryDirectory() as home, Scripted(*[(403, {})] * 2) as other, Scripted((403, {})) as node:
+        pathlib.Path(home, ".curlrc").write_text(f"trace-ascii = {home}/trace\n")
+        environment = {"CURL_HOME": home, "http_proxy": other.name, "no_proxy": "", "NO_PROXY": ""}
+        ops("rolling-restart", "--command", "true", server=node.name, token='a"b\\c', **environment)
+        check(other.requests == [] and os.listdir(home) == [".curlrc"], other.requests, os.listdir(home))
+        check([request[3] for request in node.requests] == ['Bearer a"b\\c'], node.requests)
+
+        code, _, err = ops("rolling-restart", "--command", "true", server=node.name, token=f"a\nurl = {other.name}")
+        check(code == 2 and other.requests == [] and len(node.requests) == 1, f"{code} {err}")
+
+
 def test_only_the_node_itself_says_that_it_can_stop():
     """behind a proxy, the replies of other nodes do not count, and the command gets the node's own address"""
 
@@ -287,6 +300,14 @@ def test_failed_up_leaves_nothing_running():
             check(code == 1 and reason in err, f"cluster.sh up: {code} {err}")
             text = cluster.sh("status")[1]
             check(text.count("not running") == 3, text)
+
+
+def test_the_local_cluster_ignores_a_proxy():
+    with ScriptCluster(0) as cluster, Scripted(*[(502, "")] * 9) as proxy:
+        cluster.environment |= {"http_proxy": proxy.name, "no_proxy": "", "NO_PROXY": ""}
+        cluster.sh("up", 1)
+        cluster.sh("status")
+    check(proxy.requests == [], proxy.requests)
 
 
 def test_a_pid_that_another_process_has():
