@@ -58,15 +58,18 @@ void client_access_done(struct client_access *access)
 
 struct client *client_access_connect(const struct client_access *access)
 {
-    return client_access_connect_to(access, &access->servers, /* connect_timeout_ms: the default */ 0);
+    return client_access_connect_to(access, &access->servers, /* cluster_id */ NULL,
+                                    /* connect_timeout_ms: the default */ 0);
 }
 
 struct client *client_access_connect_to(const struct client_access *access, const struct flag_list *servers,
-                                        uint32_t connect_timeout_ms)
+                                        const char *cluster_id, uint32_t connect_timeout_ms)
 {
     const struct client_options options = {
         .servers = (const char *const *)servers->items,
         .servers_count = servers->count,
+        .announced_count = servers->count - access->servers.count,
+        .cluster_id = cluster_id,
         .connect_timeout_ms = connect_timeout_ms,
         .timeout_ms = (uint32_t)access->timeout_ms,
         .token = access->token,

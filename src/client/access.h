@@ -24,9 +24,9 @@ MUST_USE enum err client_access_init(struct client_access *access, const struct 
 void client_access_done(struct client_access *access);
 /* Creates a client for access->servers. The caller frees it with client_free. */
 struct client *client_access_connect(const struct client_access *access);
-/* Creates a client for other servers, with the credentials and time limit of access. The caller frees it.
- * connect_timeout_ms 0 means the default. */
+/* Creates a client for `servers`, which has those of access, and then addresses that the nodes of the cluster
+ * cluster_id have announced. The caller frees it. connect_timeout_ms 0 means the default. */
 struct client *client_access_connect_to(const struct client_access *access, const struct flag_list *servers,
-                                        uint32_t connect_timeout_ms);
+                                        const char *cluster_id, uint32_t connect_timeout_ms);
 
 #endif

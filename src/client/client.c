@@ -35,6 +35,8 @@ struct client {
     CURL *curl;                        /* owned */
     char *servers[CLIENT_SERVERS_MAX]; /* owned */
     struct known_health known[CLIENT_SERVERS_MAX];
+    bool may_be_stranger[CLIENT_SERVERS_MAX]; /* it is announced, and no node of the cluster has answered there yet */
+    char *cluster_id;                         /* owned; NULL if no server is announced */
     size_t servers_count;
     size_t preferred_server; /* index of the server to try first; normally the one that answered last */
     uint32_t timeout_ms;
@@ -48,6 +50,7 @@ struct server_attempt {
     struct client_reply *reply;           /* borrowed */
     CURL *curl;                           /* borrowed */
     unsigned sends_count;                 /* how many copies of the request may have reached the server */
+    bool is_to_stranger;                  /* send the id of the cluster, and not the token */
     bool is_too_large;                    /* the body of the reply exceeds BODY_MAX_BYTES */
     bool is_degraded;                     /* the reply says that its node is degraded */
     bool has_streamed;                    /* a part of the reply was passed to on_data */
@@ -62,6 +65,9 @@ struct client *client_new(const struct client_options *options)
     assert(client->curl != NULL && "out of memory");
     for (size_t i = 0; i < options->servers_count; i++)
         client->servers[client->servers_count++] = alloc_string(options->servers[i]);
+    for (size_t i = options->servers_count - options->announced_count; i < options->servers_count; i++)
+        client->may_be_stranger[i] = true;
+    client->cluster_id = options->announced_count > 0 ? alloc_string(options->cluster_id) : NULL;
     client->token = options->token != NULL ? alloc_string(options->token) : NULL;
 
     long connect_ms = options->connect_timeout_ms != 0 ? (long)options->connect_timeout_ms : CONNECT_TIMEOUT_MS;
@@ -95,6 +101,7 @@ void client_free(struct client *client)
     curl_easy_cleanup(client->curl);
     for (size_t i = 0; i < client->servers_count; i++)
         free(client->servers[i]);
+    free(client->cluster_id);
     free(client->token);
     free(client);
 }
@@ -249,8 +256,9 @@ static bool find_header(CURL *curl, const char *name, struct curl_header **ret_h
 }
 
 /* Returns the header lines of a request. The caller frees them with curl_slist_free_all. */
-static struct curl_slist *build_headers(const struct client *client, const struct client_request *request)
+static struct curl_slist *build_headers(const struct client *client, const struct server_attempt *attempt)
 {
+    const struct client_request *request = attempt->request;
     struct curl_slist *headers = NULL;
 
     add_header(&headers, "Accept", request->accept != NULL ? request->accept : "application/json");
@@ -261,7 +269,9 @@ static struct curl_slist *build_headers(const struct client *client, const struc
         add_header(&headers, "Content-Type", request->content_type);
     else if (request->method == CLIENT_POST) /* libcurl would otherwise declare the empty body an HTML form */
         add_header(&headers, "Content-Type", "application/json");
-    if (client->token != NULL) {
+    if (attempt->is_to_stranger) {
+        add_header(&headers, "Lethe-Cluster", client->cluster_id); /* a node of another cluster refuses it */
+    } else if (client->token != NULL) {
         struct buf value = BUF_INIT;
         buf_printf(&value, "Bearer %s", client->token);
         add_header(&headers, "Authorization", buf_string(&value));
@@ -272,11 +282,11 @@ static struct curl_slist *build_headers(const struct client *client, const struc
 
 /* Sends the request to one server, waits for the reply, and stores it in attempt->reply. Returns CURLE_OK for a
  * complete reply with any HTTP status. After a failure, client->error has the details, if there are any. */
-static CURLcode try_server(struct client *client, const char *server, struct server_attempt *attempt)
+static CURLcode send_request(struct client *client, const char *server, struct server_attempt *attempt)
 {
     CURL *curl = client->curl;
     const struct client_request *request = attempt->request;
-    struct curl_slist *headers = build_headers(client, request);
+    struct curl_slist *headers = build_headers(client, attempt);
     struct buf url = BUF_INIT;
     buf_printf(&url, "%s%s", server, request->path);
 
@@ -322,20 +332,48 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     return code;
 }
 
+/* Asks a server whether it is a node of the cluster, within the time limit of `request`. Any other answer counts as a
+ * failure to connect. */
+static CURLcode rule_out_stranger(struct client *client, size_t index, const struct client_request *request)
+{
+    const struct client_request probe = {.method = CLIENT_GET, .path = "/livez", .timeout_ms = request->timeout_ms};
+    struct client_reply reply;
+    struct curl_header *header = NULL;
+    client_reply_init(&reply);
+    struct server_attempt attempt = {.request = &probe, .reply = &reply, .curl = client->curl, .is_to_stranger = true};
+
+    CURLcode code = send_request(client, client->servers[index], &attempt);
+    if (code == CURLE_OK && (reply.status != 200 || !find_header(client->curl, "Lethe-Node", &header))) {
+        (void)snprintf(client->error, sizeof(client->error), "no node of this cluster answers there");
+        code = CURLE_COULDNT_CONNECT;
+    }
+    client->may_be_stranger[index] = code != CURLE_OK;
+    client_reply_done(&reply);
+    return code;
+}
+
+/* Like send_request, for the server with this index, unless that is a stranger. */
+static CURLcode try_server(struct client *client, size_t index, struct server_attempt *attempt)
+{
+    CURLcode code = client->may_be_stranger[index] ? rule_out_stranger(client, index, attempt->request) : CURLE_OK;
+    attempt->reply->server = client->servers[index];
+    return code == CURLE_OK ? send_request(client, client->servers[index], attempt) : code;
+}
+
 /* Like try_server, but handles the status 502. Only a proxy sends that, when the node behind it has not answered. If
  * the request may be repeated, it is sent again, and the proxy can choose another node. A 502 that remains is reported
  * as no reply, because the node may have applied the request. */
-static CURLcode try_server_retrying_502(struct client *client, const char *server, struct server_attempt *attempt)
+static CURLcode try_server_retrying_502(struct client *client, size_t index, struct server_attempt *attempt)
 {
     for (int retries = attempt->request->may_repeat ? GATEWAY_RETRIES : 0; retries >= 0; retries--) {
         reply_clear_except_faults(attempt->reply);
-        CURLcode code = try_server(client, server, attempt);
+        CURLcode code = try_server(client, index, attempt);
         if (code != CURLE_OK || attempt->reply->status != 502)
             return code;
     }
 
     reply_clear_except_faults(attempt->reply);
-    attempt->reply->server = server;
+    attempt->reply->server = client->servers[index];
     (void)snprintf(client->error, sizeof(client->error), "502: the proxy got no reply from its node");
     return CURLE_GOT_NOTHING;
 }
@@ -364,7 +402,7 @@ static enum health health_of(struct client *client, size_t index)
     struct client_reply reply;
     client_reply_init(&reply);
     struct server_attempt attempt = {.request = &probe, .reply = &reply, .curl = client->curl};
-    note_health(client, index, try_server(client, client->servers[index], &attempt), &attempt);
+    note_health(client, index, try_server(client, index, &attempt), &attempt);
     client_reply_done(&reply);
     return client->known[index].health;
 }
@@ -449,7 +487,7 @@ static enum err try_servers(struct client *client, const struct client_request *
         size_t index = request->only_one_server ? request->server : take_next_server(client, was_tried);
         struct server_attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
         struct why attempt_error = {0};
-        CURLcode code = try_server_retrying_502(client, client->servers[index], &attempt);
+        CURLcode code = try_server_retrying_502(client, index, &attempt);
         note_health(client, index, code, &attempt);
 
         /* The normal case: a complete reply other than 503. A stream that the caller has stopped on purpose is an

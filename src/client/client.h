@@ -19,6 +19,10 @@ enum { CLIENT_SERVERS_MAX = 64 };
 struct client_options {
     const char *const *servers; /* borrowed for the call; "http://host:port", at least one */
     size_t servers_count;
+    /* The last announced_count servers are addresses that nodes have announced. Outside their network, such an address
+     * can lead to a stranger. So it gets no request, and no token, until a node of the cluster has answered there. */
+    size_t announced_count;
+    const char *cluster_id;      /* borrowed for the call; needed only with announced_count */
     uint32_t connect_timeout_ms; /* 0 means 3 s */
     uint32_t timeout_ms;         /* time limit of each request; 0 means 30 s */
     const char *token;           /* borrowed for the call; sent as Bearer; may be NULL */

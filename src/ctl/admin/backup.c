@@ -405,7 +405,7 @@ static void create_client(struct download *download, const json_t *nodes)
     const struct client_access *access = &download->ctl->access;
     struct flag_list servers = {.count = 0};
     for (size_t i = 0; i < access->servers.count; i++)
-        add_server(&servers, access->servers.items[i]);
+        servers.items[servers.count++] = alloc_string(access->servers.items[i]);
 
     size_t given_count = servers.count;
     JTREE_EACH (node, nodes) {
@@ -429,7 +429,7 @@ static void create_client(struct download *download, const json_t *nodes)
         download->failure_counts[i] = 1;
 
     download->node_count = json_array_size(nodes);
-    download->client = client_access_connect_to(access, &servers, CONNECT_TIMEOUT_MS);
+    download->client = client_access_connect_to(access, &servers, download->identity, CONNECT_TIMEOUT_MS);
     flag_list_done(&servers);
 }
 

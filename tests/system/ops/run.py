@@ -24,6 +24,7 @@ from tests.lib import (
     NO_REPLY,
     ROOT,
     STEADY,
+    Daemon,
     Failure,
     Runner,
     TemporaryCluster,
@@ -224,6 +225,27 @@ def test_a_stranger_at_an_announced_address_gets_no_token():
     check(code == 0, f"{code} {err}")
     check({request[3] for request in stranger.requests} == {None}, stranger.requests)
     check({request[3] for request in node.requests} == {"Bearer secret"}, node.requests)
+
+
+def test_a_node_of_another_cluster_gets_no_token():
+    """it has the id and the address that a node of this cluster announces"""
+    with Daemon("--cluster-slot-count", "1") as stranger:
+        nodes = {"cluster_id": "0" * 16, **nodes_at(stranger.address)[1]}
+        with Scripted((200, nodes), said_by(1, 412)) as node:
+            code, _, err = ops("rolling-restart", "--wait", "0s", "--command", "echo ran >&2", server=node.name)
+    check(code == 1 and "not safe to stop" in err and "ran" not in err, f"{code} {err}")
+    check(node.requests[-1][1] == "/readyz?maintenance=1", "the stranger was asked in its place", node.requests)
+
+
+def test_a_backup_gives_its_token_to_no_stranger():
+    """lethectl asks the announced addresses for a slot that the given server does not have"""
+    cluster = {"cluster_id": "0" * 16, "slot_count": 1}
+    with Scripted(*[(200, {})] * 99) as stranger, Scripted(*[(503, {})] * 99) as node:
+        node.answers.insert(0, (200, cluster | nodes_at(stranger.name)[1]))
+        words = [LETHECTL, "backup", "--server", node.name, "--timeout", "2s"]
+        code, _, err = run(words, 60, True, LETHE_TOKEN="secret")
+    check(code == 3 and "no node of this cluster" in err, f"{code} {err}")
+    check({request[3] for request in stranger.requests} == {None}, stranger.requests)
 
 
 def test_the_token_goes_only_to_the_server():
