@@ -10,6 +10,7 @@ ops_name=$(basename "$0")
 ops_servers=${LETHE_SERVER:-127.0.0.1:5001}
 ops_timeout=30
 ops_took=0
+ops_given=
 ops_status=0
 
 # An installed script also looks for lethectl in its own installation, because the PATH of cron lacks /usr/local/bin.
@@ -81,6 +82,17 @@ needs_time() {
     esac
 }
 
+# only_once WORD: refuses a flag that was given before, because only one of the two would count
+only_once() {
+    case $1 in
+    -s) set -- --server ;;
+    --*) ;;
+    *) return 0 ;;
+    esac
+    case "$ops_given " in *" $1 "*) usage_error "$1 is given twice" ;; esac
+    ops_given="$ops_given $1"
+}
+
 # ops_flag "$@": reads a flag common to all scripts. Sets ops_took to the number of arguments used, 0 if
 # the first argument is not a flag.
 ops_flag() {
@@ -111,6 +123,9 @@ server_list() {
 
 # get_from SERVER PATH [HEADER]: sends one GET request. Sets ops_status, and writes the reply to the files
 # reply and head. ops_status is 0 if there was no reply.
+#
+# Only the server may get the token. So curl reads it from standard input, because other users can read command lines,
+# and ignores ~/.curlrc and $http_proxy, as lethectl does.
 get_from() {
     : >"$ops_reply"
     : >"$ops_head"
