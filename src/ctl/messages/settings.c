@@ -292,11 +292,9 @@ static int check_rule_deletes_nothing(struct ctl_setting *setting, const char *p
  * delete messages at once. */
 static int import_rule(struct ctl_setting *setting, const json_t *rule)
 {
-    /* The members of `rule` are passed on to the server. If they included "dry_run": true, the server would report
-     * success without creating the rule. So refuse that member. */
     const char *name = jtree_get_text(rule, "name", "");
-    if (*name == '\0' || json_object_get(rule, "dry_run") != NULL)
-        return refuse(setting, "'rule' must be an object with a 'name', and without 'dry_run'");
+    if (*name == '\0')
+        return refuse(setting, "'rule' must be an object with a 'name'");
 
     /* The request has the name in its path, and the other members in its body. */
     struct buf path = BUF_INIT;
@@ -327,11 +325,10 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
  * server accepts an equal hold, and refuses a different one. */
 static int import_hold(struct ctl_setting *setting, const json_t *hold)
 {
-    /* The name goes into the path of the request, and the other members become its body. In that body, "dry_run" is an
-     * option that only the import may set. */
+    /* The name goes into the path of the request, and the other members become its body. */
     const char *name = jtree_get_text(hold, "name", "");
-    if (*name == '\0' || json_object_get(hold, "dry_run") != NULL)
-        return refuse(setting, "'hold' must be an object with a 'name', and without 'dry_run'");
+    if (*name == '\0')
+        return refuse(setting, "'hold' must be an object with a 'name'");
 
     struct buf path = BUF_INIT;
     json_t *reply = NULL, *body = copy_non_null_members(hold, /* prefix */ "");
@@ -426,6 +423,15 @@ int ctl_import_setting(struct ctl_setting *setting)
         allowed_members++;
     if (json_object_size(line) != allowed_members)
         return refuse(setting, "a line with a setting has other members");
+
+    /* The members of a setting are passed on to the server. With "dry_run", it would report success and set nothing. */
+    const char *kind;
+    json_t *members;
+    json_object_foreach((json_t *)line, kind, members)
+    {
+        if (json_object_get(members, "dry_run") != NULL)
+            return refuse(setting, "a setting cannot have 'dry_run'");
+    }
 
     if (setting->channel != NULL)
         return import_limits(setting, json_object_get(line, "retention"));

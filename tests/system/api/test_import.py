@@ -367,6 +367,8 @@ def test_settings_and_ages(_daemon):
         check(failed == [1] and "would delete 1 message now" in errors, counts, errors)
         limits = {"channel_type": 2, "channel_id": "busy", "retention": {"max_messages": 1}}
         equal(load(daemon, text_of([limits]), expect=1)[1], [1])
+        for setting in ({"rule": rule | {"dry_run": True}}, limits | {"retention": {"max_age": "9d", "dry_run": True}}):
+            check("'dry_run'" in load(daemon, text_of([setting]), "--yes", expect=1)[2])
         equal(load(daemon, text_of([{"rule": rule}, limits]), "--yes")[0], {"holes_and_settings": 2})
         equal(load(daemon, text_of([{"rule": rule}, limits]))[0], {"duplicates": 2})
         other = [{"rule": rule | {"max_age": "1d"}}, limits | {"retention": {"max_messages": 2}}]
