@@ -49,6 +49,9 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
         return ctl_fail(CTL_USAGE, "an argument is empty; usage: lethectl %s %s", command->name, command->arguments);
 
     const struct ctl_flags *flags = &ctl->flags;
+    if (flags->has_wait && flags->is_no_wait)
+        return ctl_fail(CTL_USAGE, "give --wait or --no-wait, not both");
+
     ctl->access = (struct client_access){.token = flags->token,
                                          .ca_file = flags->ca_file,
                                          .is_insecure = flags->is_insecure,

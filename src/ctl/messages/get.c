@@ -358,6 +358,8 @@ int ctl_run_get(struct ctl *ctl)
     bool is_single_seq = range_count == 1 && strchr(ctl->words[1], '-') == NULL;
     if (ctl->flags.is_raw && !is_single_seq)
         return ctl_fail(CTL_USAGE, "--raw needs a SEQ");
+    if (ctl->flags.is_raw && ctl->is_json)
+        return ctl_fail(CTL_USAGE, "--raw writes the payload as it is, and not JSON");
     if (ctl->flags.has_limit && ctl->flags.limit > MESSAGES_MAX)
         return ctl_fail(CTL_USAGE, "--limit of get is at most %d; use export for more", MESSAGES_MAX);
 

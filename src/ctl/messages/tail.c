@@ -251,6 +251,8 @@ int ctl_run_tail(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "tail writes messages as they come: use -o ndjson");
     if (ctl->flags.has_limit && ctl->flags.limit > LIMIT_MAX)
         return ctl_fail(CTL_USAGE, "--limit of tail is at most %d; use export for more", LIMIT_MAX);
+    if (ctl->flags.has_limit && ctl->flags.has_after_seq && ctl->flags.is_following)
+        return ctl_fail(CTL_USAGE, "--follow shows all messages after --after-seq, so it takes no --limit");
 
     int code = show_stored(&tail);
     while (code == CTL_OK && ctl->flags.is_following) {

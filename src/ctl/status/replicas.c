@@ -136,6 +136,9 @@ int ctl_run_replica_list(struct ctl *ctl)
 {
     static const char *const headings[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">STORED",
                                            ">APPLIED", ">LAG",  "CHECKED", "TRANSFER"};
+    if (ctl->flags.min_lag > 1 && !ctl->flags.is_lagging)
+        return ctl_fail(CTL_USAGE, "--min-lag needs --lagging");
+
     json_t *slots = NULL;
     int code = ctl_get(ctl, "/v1/slots", &slots);
     uint64_t slot_count = json_array_size(json_object_get(slots, "slots"));

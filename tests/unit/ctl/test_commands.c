@@ -63,6 +63,8 @@ START_TEST(test_usage)
                                           {"get", "2/a", "0", NULL},
                                           {"get", "2/a", "--reason", "x"},
                                           {"get", "2/a", "--raw", NULL},
+                                          {"check", "--wait", "--no-wait", NULL},
+                                          {"replica", "list", "--min-lag=5", NULL},
                                           {"delete", "2/a", NULL},
                                           {"delete", "2/a", "5-4", "--yes"},
                                           {"delete", "2/a", "1-2", "--all"},
@@ -90,6 +92,8 @@ START_TEST(test_usage)
         ck_assert_msg(run("127.0.0.1:1", WORDS((char *)rows[i][0], (char *)rows[i][1], (char *)rows[i][2],
                                                (char *)rows[i][3])) == CTL_USAGE,
                       "%zu", i);
+    ck_assert_int_eq(run("127.0.0.1:1", WORDS("get", "2/a", "1", "--raw", "-o", "json")), CTL_USAGE);
+    ck_assert_int_eq(run("127.0.0.1:1", WORDS("tail", "2/a", "-f", "--after-seq=1", "--limit=1")), CTL_USAGE);
     ck_assert_int_eq(run("127.0.0.1:1", WORDS("help", "delete")), CTL_OK);
     ck_assert_int_eq(run("127.0.0.1:1", WORDS("help")), CTL_OK);
 }
