@@ -98,6 +98,8 @@ static void store_header(struct request_headers *headers, const char *name, cons
             headers->if_match = value;
         else if (strcasecmp(name, "If-None-Match") == 0)
             headers->if_none_match = value;
+        else if (strcasecmp(name, "If-Unmodified-Since") == 0)
+            headers->has_if_unmodified_since = true;
         else if (strcasecmp(name, "Idempotency-Key") == 0)
             headers->idempotency_key = value;
         break;

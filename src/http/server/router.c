@@ -379,9 +379,9 @@ static enum err check_body_headers(struct request *req, struct why *why)
                    (takes & TAKES_RAW) != 0 ? "; if the whole body is the payload, application/octet-stream" : "");
 }
 
-/* A client sends If-Match, If-None-Match or Idempotency-Key to guard against a conflicting or repeated write. Refuses
- * such a header if the route does not support it, so that the client does not rely on it in vain. A GET writes nothing,
- * so it always passes. */
+/* A client sends a condition such as If-Match, or an Idempotency-Key, to guard against a conflicting or repeated write.
+ * Refuses such a header if the route does not support it, so that the client does not rely on it in vain. A GET writes
+ * nothing, so it always passes. */
 static enum err check_guard_headers(const struct request *req, struct why *why)
 {
     const struct route *route = req->route;
@@ -395,6 +395,8 @@ static enum err check_guard_headers(const struct request *req, struct why *why)
     if (req->headers.if_none_match != NULL)
         return why_set(why, ERR_BAD_PARAMETER,
                        "'If-None-Match' is only for GET; to send only to a new channel, set 'expected_last_seq' to 0");
+    if (req->headers.has_if_unmodified_since)
+        return why_set(why, ERR_BAD_PARAMETER, "'If-Unmodified-Since' is not supported: use 'If-Match'");
 
     /* Repeating a PUT, or a POST that only reads (ROLE_READ), does no harm, so these ignore Idempotency-Key. On other
      * routes, the error says how to retry safely without the key. Routes that write messages (ROLE_WRITE) get a hint

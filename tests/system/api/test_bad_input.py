@@ -10,6 +10,7 @@ from .lib import Client, all_channels, raw
 
 CHANNEL = "/v1/channels/2/bad-input"
 MESSAGES = CHANNEL + "/messages"
+LONG_AGO = "Sat, 01 Jan 2000 00:00:00 GMT"
 DELETES = CHANNEL + "/deletes"
 RAW = {"Content-Type": "application/octet-stream"}
 BIG = "9223372036854775808"  # 2^63
@@ -362,6 +363,7 @@ CASES = [
         "'expected_last_seq'",
     ),
     ("DELETE", MESSAGES + "/1", None, {"If-None-Match": '"5-0"'}, 400, "bad_parameter", "'If-None-Match'"),
+    ("DELETE", MESSAGES + "/1", None, {"If-Unmodified-Since": LONG_AGO}, 400, "bad_parameter", "'If-Unmodified-Since'"),
     ("DELETE", MESSAGES + "/1", None, {"If-Match": '"5-0"'}, 400, "bad_parameter", "'If-Match'"),
     ("DELETE", MESSAGES + "/1", None, {"Idempotency-Key": "k"}, 400, "bad_parameter", "'Idempotency-Key'"),
     ("DELETE", MESSAGES, None, None, 400, "bad_parameter", 'POST {"keep":0}'),
