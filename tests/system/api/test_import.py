@@ -977,6 +977,8 @@ def test_chatgpt(daemon):
     equal(parents()[7:], [("assistant", "thanks"), ("choice", "more")], "a later export has chosen another branch")
     os.remove(f"{folder}/user.json")
     check("--owner" in convert("chatgpt", folder, expect=1).stderr, "the owner is unknown")
+    check("only for chatgpt" in convert("slack", folder, "--owner", "ann", expect=2).stderr)
+    check("only for telegram" in convert("chatgpt", folder, "--timezone", "UTC", expect=2).stderr)
     equal(convert("chatgpt", folder, "--owner", "user-A").stdout, lines)
 
 
