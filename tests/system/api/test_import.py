@@ -13,7 +13,7 @@ import time
 import zipfile
 import zoneinfo
 
-from tests.lib import LETHECTL, PATIENCE, ROOT, Daemon, check, equal, wait_job, wait_until
+from tests.lib import BIN, LETHECTL, PATIENCE, ROOT, Daemon, check, equal, run, wait_job, wait_until
 
 from .lib import NDJSON, Client, lethectl, path_of, seqs
 from .test_access import Guarded, make_token
@@ -381,6 +381,17 @@ def test_settings_and_ages(_daemon):
             "dry_run": True,
         }
         equal(client.ask("PUT", "/v1/retention/idle", dry_run, expect=200).json["message_count"], 1)
+
+
+def test_the_recipe_that_saves_a_channel_keeps_large_numbers(daemon):
+    """jq 1.6 would round them"""
+    payload = {"message_seq": 5, "id": 1234567890123456789}
+    Client(daemon).post(path_of((2, "team")) + "/messages", {"payload": payload}, expect=201)
+    with open(os.path.join(ROOT, "docs", "reference", "alerts.md"), encoding="utf-8") as page:
+        recipe = "".join(line for line in page if "team.ndjson" in line and "lethectl" in line)
+    environment = {"LETHE_SERVER": daemon.address, "PATH": f"{BIN}:{os.environ['PATH']}"}
+    run(["sh", "-ec", recipe.replace("localhost:5002", daemon.address)], cwd=daemon.directory, **environment)
+    equal([one["payload"] for one in Client(daemon).page((2, "team-saved"))["messages"]], [payload])
 
 
 def test_resume(daemon):
