@@ -5,10 +5,11 @@
     offline_cache.py cache.db watch                the same, after each change
     offline_cache.py cache.db read TYPE/ID         show the messages, and mark them as read
 
-Run it with scripts/client-python. Environment: LETHE_SERVER (URLs with commas), LETHE_TOKEN."""
+Run it with scripts/client-python. Environment: LETHE_SERVER (URLs with commas), LETHE_TOKEN, LETHE_CACERT."""
 import json
 import os
 import sqlite3
+import ssl
 import sys
 import time
 
@@ -85,7 +86,9 @@ def main(path=None, command=None, *names):
     if command not in ("sync", "watch", "read") or (command == "read" and len(names) != 1):
         sys.exit(__doc__)
     sys.stdout.reconfigure(errors="backslashreplace", line_buffering=True)  # the terminal may lack some characters
-    lethe = Client(os.environ.get("LETHE_SERVER", "localhost:5001"), token=os.environ.get("LETHE_TOKEN"), retry_for=5)
+    servers, token = os.environ.get("LETHE_SERVER", "localhost:5001"), os.environ.get("LETHE_TOKEN")
+    authority = ssl.create_default_context(cafile=os.environ.get("LETHE_CACERT"))
+    lethe = Client(servers, token=token, verify=authority, retry_for=5)
     cache = Cache(path)
 
     if command == "watch":

@@ -4,10 +4,11 @@
     search_index.py index.db update|follow   bring the index up to date; follow: keep it so
     search_index.py index.db search WORDS
 
-Run it with scripts/client-python. Environment: LETHE_SERVER (URLs with commas), LETHE_TOKEN, CONSUMER (its name),
-CHANNEL_PREFIX (such as 2/chat-)."""
+Run it with scripts/client-python. Environment: LETHE_SERVER (URLs with commas), LETHE_TOKEN, LETHE_CACERT,
+CONSUMER (its name), CHANNEL_PREFIX (such as 2/chat-)."""
 import os
 import sqlite3
+import ssl
 import sys
 import time
 
@@ -90,7 +91,9 @@ def main(path=None, command=None, *words):
         ):
             print(f"{channel} {seq}:", *text.split())
         return
-    lethe = Client(os.environ.get("LETHE_SERVER", "localhost:5001"), token=os.environ.get("LETHE_TOKEN"))
+    servers, token = os.environ.get("LETHE_SERVER", "localhost:5001"), os.environ.get("LETHE_TOKEN")
+    authority = ssl.create_default_context(cafile=os.environ.get("LETHE_CACERT"))
+    lethe = Client(servers, token=token, verify=authority)
     while True:
         try:
             lethe.feed(os.environ.get("CONSUMER", "search"), index, prefix=os.environ.get("CHANNEL_PREFIX"))

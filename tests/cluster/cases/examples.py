@@ -8,7 +8,7 @@ import json
 import os
 import sqlite3
 
-from tests.lib import ROOT, Skip, equal, retry
+from tests.lib import ROOT, Daemon, Skip, equal, retry
 from tests.lib.context import expect
 from tests.lib.programs import CLIENT_PYTHON, LETHECTL, background
 from tests.lib.programs import run as run_program
@@ -221,9 +221,28 @@ def with_a_ttl(node, copies):
     retry(lambda: insist(node, "GET", "/v1/channels/2/brief")["message_count"] == 1, 60, "the expiry")
 
 
+def with_an_own_authority(context):
+    """Both programs trust the certificate in LETHE_CACERT, as lethectl does."""
+    certs = os.path.join(context.directory, "certs")
+    run_program([os.path.join(ROOT, "scripts", "make-certs"), certs, "api", "1"])
+    flags = ["--http-tls-certificate", f"{certs}/node-1.crt", "--http-tls-key", f"{certs}/node-1.key"]
+    with Daemon("--cluster-slot-count", "1", *flags, authority=f"{certs}/ca.crt") as node:
+        insist(node, "POST", "/v1/channels/2/tls/messages", {"payload": "private", "client_msg_no": "1"})
+        environment = {"LETHE_SERVER": f"https://{node.address}", "LETHE_CACERT": f"{certs}/ca.crt"}
+
+        def example(name, *words):
+            words = Copies(context, []).words(name, f"{certs}/{name}.db", *words)
+            return run_program(words, 120, **environment)[1]
+
+        example("search_index.py", "update")
+        expect("private" in example("search_index.py", "search", "private"), "the index has the message")
+        expect("private" in example("offline_cache.py", "sync", "2/tls"), "the cache has the message")
+
+
 def run(context):
     if run_program([CLIENT_PYTHON, "-c", ""], may_fail=True)[0]:
         raise Skip("no httpx: scripts/install-deps")
+    with_an_own_authority(context)
     cluster = context.cluster(3).start()
     copies = Copies(context, cluster.nodes)
     with_odd_payloads(cluster.node(1), copies)
