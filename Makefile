@@ -231,7 +231,9 @@ $(BUILD)/unit/raftlog $(BUILD)/unit/store: private LINK_FLAGS += -Wl,--wrap=fsyn
 $(BUILD)/unit/store: private LINK_FLAGS += -Wl,--wrap=rocksdb_perfcontext_metric,--wrap=rocks_visit_range_tombstones \
     -Wl,--wrap=rocksdb_get_options_from_string,--wrap=rocksdb_compact_range_cf_opt,--wrap=file_disk_of \
     -Wl,--wrap=rocksdb_write,--wrap=rocksdb_set_options_cf,--wrap=file_allocate_ahead \
-    -Wl,--wrap=rocksdb_readoptions_set_ignore_range_deletions
+    -Wl,--wrap=rocksdb_readoptions_set_ignore_range_deletions,--wrap=rocksdb_options_set_disable_auto_compactions
+$(BUILD)/unit/sys: private LINK_FLAGS += -Wl,--wrap=statvfs
+$(BUILD)/unit/node: private LINK_FLAGS += -Wl,--wrap=rocksdb_perfcontext_metric
 $(BUILD)/unit/http: private LINK_FLAGS += -Wl,--wrap=MHD_add_response_header
 define unit_rules
 $(BUILD)/unit/$(1): $$(call objects_of,$$(wildcard tests/unit/$(1)/*.c)) $(TEST_LIB) $$(call archives,$(1) $$(NEED_$(1)))

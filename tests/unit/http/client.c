@@ -12,6 +12,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/buf.h"
 #include "http/http.h"
 #include "unit.h"
 
@@ -162,6 +163,17 @@ static bool read_reply(struct client *client, int timeout_ms, bool is_head)
             break;
     }
     return sscanf(client->reply, "HTTP/1.%*d %d", &client->status) == 1;
+}
+
+void client_receive_until(struct client *stream, struct buf *seen, const char *text)
+{
+    while (strstr(buf_string(seen), text) == NULL) {
+        char data[1024];
+        ssize_t len = client_receive(stream, data, sizeof(data), UNIT_WAIT_MS);
+        ck_assert_msg(len > 0, "no '%s' in %s", text, buf_string(seen));
+        buf_append(seen, data, (size_t)len);
+        ck_assert_ptr_null(strstr(buf_string(seen), "secret"));
+    }
 }
 
 bool client_read(struct client *client, int timeout_ms)

@@ -7,6 +7,7 @@
 #include <stddef.h>
 #include <sys/types.h>
 
+struct buf;
 struct http_options;
 
 struct client {
@@ -31,6 +32,8 @@ void client_send(struct client *client, const void *data, size_t len);
 /* Returns the number of bytes received within timeout_ms, or 0 or less if there were none or the
  * connection ended. */
 ssize_t client_receive(struct client *client, void *data, size_t size, int timeout_ms);
+/* Reads a stream into `seen` until it has the text. Fails the test if the stream has the word "secret". */
+void client_receive_until(struct client *stream, struct buf *seen, const char *text);
 /* Reads one reply within timeout_ms. Returns false, with status 0, if there was none. */
 bool client_read(struct client *client, int timeout_ms);
 /* Sends a request and returns the status of its reply. body may be NULL. headers: "Name:

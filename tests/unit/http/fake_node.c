@@ -80,7 +80,7 @@ struct node {
     struct jobs *jobs;
     uint32_t job_looks;
     uint32_t delete_parts; /* 0: deletes are not cut */
-    bool forgets, holds;
+    bool forgets, holds, is_cut_off;
     uint32_t held;
     struct cond released;
 };
@@ -426,6 +426,8 @@ static void answer(struct node *node, struct node_call *call)
         why_set(&call->why, call->err, "told to fail");
     } else if (call->kind == NODE_CALL_COMMAND) {
         apply(node, call);
+    } else if (call->kind == NODE_CALL_READ && node->is_cut_off && call->read.consistency != NODE_LOCAL) {
+        call->err = why_set(&call->why, ERR_NO_LEADER, "this node is cut off");
     } else if (call->kind == NODE_CALL_READ && node->elsewhere != 0 &&
                (call->read.consistency == NODE_LOCAL || call->read.queries_count == 0)) {
         call->err = why_set(&call->why, ERR_UNREADY, "this replica is being brought up to date");
@@ -1035,6 +1037,13 @@ void fake_node_fail(struct node *node, enum node_call_kind kind, enum err err, n
     mutex_lock(&node->lock);
     node->fails[kind] = err;
     node->fail_leader = leader;
+    mutex_unlock(&node->lock);
+}
+
+void fake_node_cut_off(struct node *node)
+{
+    mutex_lock(&node->lock);
+    node->is_cut_off = true;
     mutex_unlock(&node->lock);
 }
 

@@ -13,6 +13,8 @@ struct node *fake_node_new(void);
 void fake_node_free(struct node *node);
 /* Makes all calls of this kind fail with err. OK ends this. leader: the leader that they report. */
 void fake_node_fail(struct node *node, enum node_call_kind kind, enum err err, node_id leader);
+/* From now on, only local reads succeed, as on a node that reaches no leader. */
+void fake_node_cut_off(struct node *node);
 /* Makes all calls for this slot fail with err. OK ends this. */
 void fake_node_fail_slot(struct node *node, uint32_t slot, enum err err);
 void fake_node_finish_jobs(struct node *node); /* all delete jobs are done, and purged everywhere */

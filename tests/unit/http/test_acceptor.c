@@ -276,6 +276,37 @@ START_TEST(silent_connections_cannot_fill_the_lobby)
 }
 END_TEST
 
+START_TEST(a_full_lobby_loses_connections_after_their_grace)
+{
+    struct client client, *silent = alloc_array(HTTP_LOBBY_MIN, sizeof(*silent));
+    unit_clock_stop();
+    set_options();
+    options.max_connections = options.threads = 1;
+    start();
+    client_open(&client, http_address(http));
+    ck_assert_int_eq(client_ask(&client, "GET", "/livez", NULL, NULL), 200);
+    for (int i = 0; i < HTTP_LOBBY_MIN; i++)
+        client_open(&silent[i], http_address(http));
+    unit_wait_for(http->shared.connections_count == 1 + HTTP_LOBBY_MIN);
+
+    /* After three replies, the only event loop has made a whole turn at the new time. That is done twice, because it
+     * may have taken in the last connections only during the first one. */
+    for (int round = 0; round < 2; round++) {
+        unit_clock_add(HTTP_LOBBY_GRACE_MS);
+        for (int i = 0; i < 3; i++)
+            ck_assert_int_eq(client_ask(&client, "GET", "/livez", NULL, NULL), 200);
+    }
+    ck_assert_uint_gt(count_readable(silent, HTTP_LOBBY_MIN), 0);
+
+    for (int i = 0; i < HTTP_LOBBY_MIN; i++)
+        client_close(&silent[i]);
+    free(silent);
+    client_close(&client);
+    unit_clock_run();
+    stop();
+}
+END_TEST
+
 static int ask_from(const char *source, const char *method, const char *target, const char *body)
 {
     struct client client;
@@ -473,10 +504,11 @@ END_TEST
 
 Suite *suite_acceptor(void)
 {
-    return UNIT_SUITE(
-        "acceptor", 60, addresses, a_client_without_network_is_given_up_in_time, connections_per_address_are_limited,
-        idle_connections_make_room, operators_have_connections_of_their_own, one_address_leaves_connections,
+    return UNIT_SUITE("acceptor", 60, addresses, a_client_without_network_is_given_up_in_time,
+                      connections_per_address_are_limited, idle_connections_make_room,
+                      operators_have_connections_of_their_own, one_address_leaves_connections,
 
-        silent_connections_cannot_fill_the_lobby, admin_requests_need_the_admin_listener, refuses_bad_options,
-        request_limits_can_change, connection_limits_can_change, options_change_under_load);
+                      silent_connections_cannot_fill_the_lobby, admin_requests_need_the_admin_listener,
+                      refuses_bad_options, request_limits_can_change, connection_limits_can_change,
+                      options_change_under_load, a_full_lobby_loses_connections_after_their_grace);
 }

@@ -372,6 +372,29 @@ START_TEST(revoked_tokens_end_streams)
 }
 END_TEST
 
+START_TEST(a_revoked_token_gets_no_further_message)
+{
+    static const char *const rows[][2] = {{"writer", "write"}, {"gone", "read"}};
+    static const char request[] = "GET /v1/channels/2/room/messages:tail HTTP/1.1\r\nHost: x\r\n"
+                                  "Authorization: Bearer token-of-gone-------\r\n\r\n";
+    struct client tail;
+    struct buf seen = BUF_INIT;
+    start(rows, 2);
+    client_open(&tail, http_address(http));
+    client_send(&tail, request, strlen(request));
+    client_receive_until(&tail, &seen, "has_leader");
+
+    write_tokens(rows, 1);
+    ck_assert_int_eq(http_reload_tokens(http, NULL), OK);
+    ck_assert_int_eq(ask_as("writer", "POST", "/v1/channels/2/room/messages", "{\"payload\":\"secret\"}"), 201);
+
+    client_receive_until(&tail, &seen, "\r\n0\r\n\r\n"); /* the end of the stream */
+    buf_done(&seen);
+    client_close(&tail);
+    stop();
+}
+END_TEST
+
 /* ---- web pages elsewhere --------------------------------------------------------------------- */
 #define ROOM "/v1/channels/2/room/messages"
 
@@ -477,5 +500,5 @@ Suite *suite_access(void)
                       missing_token_is_explained, without_token_little_is_read, roles_are_limited_to_channels,
                       operator_is_the_token, tokens_are_reloaded, invalid_tokens_prevent_the_start,
                       denied_requests_are_logged, revoked_tokens_end_streams, unknown_hosts_are_refused,
-                      cross_site_requests_are_refused);
+                      cross_site_requests_are_refused, a_revoked_token_gets_no_further_message);
 }

@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "client.h"
 #include "fake_node.h"
+#include "http/messages/payload.h"
 #include "http/request/internal/inflight.h"
 #include "http/server/server.h"
 #include "suites.h"
@@ -166,6 +167,56 @@ START_TEST(a_request_that_has_written_cannot_grow_without_limit)
 }
 END_TEST
 
+START_TEST(a_stream_drops_a_part_that_has_lacked_memory)
+{
+    static const uint8_t large[MIB];
+    struct address address = {0};
+    start();
+    struct exchange *ex = new_request(&address, CALLER_CLIENT);
+    struct request *stream = &ex->req;
+    ck_assert_int_eq(request_admit_reader(stream, NULL), OK);
+    http->shared.inflight_bytes += ALL_BYTES;
+
+    /* A short message fits into the memory of the connection. */
+    payload_write_message(&stream->out, &(struct msg_message){.seq = 1, .body.payload = bytes_of(large, 1)});
+    ck_assert(request_finish_lines(stream, /* start */ 0));
+    size_t complete_len = stream->out.len;
+
+    payload_write_message(&stream->out, &(struct msg_message){.seq = 2, .body.payload = bytes_of(large, MIB)});
+    ck_assert(!request_finish_lines(stream, complete_len));
+    ck_assert_uint_eq(stream->out.len, complete_len);
+
+    http->shared.inflight_bytes -= ALL_BYTES;
+    end_request(ex);
+    stop();
+}
+END_TEST
+
+/* Together, the answers are larger than the budget of a request. The first call is answered last. */
+START_TEST(large_answers_of_many_slots_are_postponed)
+{
+    enum { CALLS = HTTP_BUDGET_BYTES / HTTP_ANSWER_BYTES_AT_ONCE + 1 };
+    static const uint8_t answer[HTTP_ANSWER_BYTES_AT_ONCE];
+    static struct node_call calls[CALLS];
+    struct address address = {0};
+    start();
+    struct exchange *ex = new_request(&address, CALLER_CLIENT);
+    ex->req.calls = calls;
+    ex->req.calls_count = CALLS;
+
+    for (int i = CALLS - 1; i >= 0; i--) {
+        calls[i] = (struct node_call){.kind = NODE_CALL_READ, .answer = blob_copy(bytes_of(answer, sizeof(answer)))};
+        exchange_charge_answer(ex, &calls[i]);
+        ck_assert_int_eq(calls[i].err, i == CALLS - 1 || i == 0 ? OK : ERR_WOULD_WAIT);
+    }
+    ck_assert(!request_lacks_memory(&ex->req));
+
+    exchange_keep_remote_answers(ex);
+    end_request(ex);
+    stop();
+}
+END_TEST
+
 static atomic_int above_limit_count, granted_count;
 
 static void take_whole_budget_often(void *arg)
@@ -304,5 +355,6 @@ Suite *suite_budget(void)
                       a_request_beyond_its_budget_is_too_large, large_requests_and_one_address_leave_memory_for_others,
                       each_kind_of_caller_has_its_own_memory, two_event_loops_do_not_take_the_same_memory,
                       an_upload_gets_its_memory_once_it_has_begun, a_reply_has_its_memory_until_it_is_read,
-                      a_request_without_memory_changes_nothing_and_returns_no_part);
+                      a_request_without_memory_changes_nothing_and_returns_no_part,
+                      a_stream_drops_a_part_that_has_lacked_memory, large_answers_of_many_slots_are_postponed);
 }

@@ -217,25 +217,13 @@ START_TEST(a_waiting_sync_gets_no_message_from_a_stale_replica)
     client_begin_sync(&other, NULL);
     ck_assert(!client_read(&other, 700));
     send_to_stale_replica();
-    ck_assert(client_read(&other, 5000));
+    ck_assert(client_read(&other, UNIT_WAIT_MS));
     ck_assert(client_has(&other, "no_leader"));
     ck_assert(!client_has(&other, "secret"));
     client_close(&other);
     stop();
 }
 END_TEST
-
-/* Reads a stream into `seen` until it has the text. The stream must not have the secret. */
-static void receive_until(struct client *stream, struct buf *seen, const char *text)
-{
-    while (strstr(buf_string(seen), text) == NULL) {
-        char data[1024];
-        ssize_t len = client_receive(stream, data, sizeof(data), UNIT_WAIT_MS);
-        ck_assert_msg(len > 0, "no '%s' in %s", text, buf_string(seen));
-        buf_append(seen, data, (size_t)len);
-        ck_assert_ptr_null(strstr(buf_string(seen), "secret"));
-    }
-}
 
 START_TEST(an_open_tail_gets_no_message_from_a_stale_replica)
 {
@@ -245,9 +233,9 @@ START_TEST(an_open_tail_gets_no_message_from_a_stale_replica)
     const char request[] = "GET " MESSAGES ":tail HTTP/1.1\r\nHost: x\r\n\r\n";
     struct buf seen = BUF_INIT;
     client_send(&other, request, strlen(request));
-    receive_until(&other, &seen, "has_leader");
+    client_receive_until(&other, &seen, "has_leader");
     send_to_stale_replica();
-    receive_until(&other, &seen, "\r\n0\r\n\r\n"); /* the end of the stream */
+    client_receive_until(&other, &seen, "\r\n0\r\n\r\n"); /* the end of the stream */
     buf_done(&seen);
     client_close(&other);
     stop();

@@ -12,9 +12,11 @@
 #include "http/http.h"
 #include "http/request/delete_parts.h"
 #include "http/server/server.h"
+#include "msg/feed_cursor.h"
 #include "suites.h"
 #include "sys/clock.h"
 #include "sys/thread.h"
+#include "text/base64.h"
 
 #define JSON "Content-Type: application/json\r\n"
 #define MESSAGES "/v1/channels/2/room/messages"
@@ -353,6 +355,72 @@ START_TEST(readyz_fails_while_the_log_is_applied)
     ck_assert(client_has(&client, "still being applied in 3 of 16 slots"));
     ck_assert_int_eq(ask("GET", "/health", NULL, NULL), 503);
     ck_assert_int_eq(ask("GET", "/readyz?exclude=store", NULL, NULL), 200);
+    stop();
+}
+END_TEST
+
+START_TEST(safe_to_stop_does_not_rely_on_an_earlier_check)
+{
+    enum { RESTART_WAIT_MS = 10000 };
+    const char request[] = "GET /readyz?maintenance=1 HTTP/1.1\r\nHost: x\r\n\r\n";
+    unit_clock_stop();
+    start();
+    (void)http_begin_restart_check(http);
+    http_end_restart_check(http, &(struct why){.err = OK});
+
+    /* The check that the request asks for never ends. */
+    client_send(&client, request, strlen(request));
+    unit_wait_for(http_begin_restart_check(http));
+    unit_clock_add(RESTART_WAIT_MS);
+
+    ck_assert(client_read(&client, UNIT_WAIT_MS));
+    ck_assert_msg(client_has(&client, "it is not known whether this node could start again"), "%s", client.reply);
+    unit_clock_run();
+    stop();
+}
+END_TEST
+
+/* Its replicas may lack deletes, which a restore would then undo. */
+START_TEST(a_node_that_is_cut_off_sends_no_backup)
+{
+    start();
+    fake_node_cut_off(node);
+    ck_assert_int_eq(ask("GET", MESSAGES "?consistency=local", NULL, NULL), 200);
+
+    ck_assert_int_eq(ask("GET", "/v1/admin/backup?slot=0", NULL, NULL), 503);
+    ck_assert_msg(client_has(&client, "this node is cut off"), "%s", client.reply);
+    stop();
+}
+END_TEST
+
+/* Asks for the feed from a cursor of the cluster with this history. */
+static void ask_feed_of(uint64_t history)
+{
+    struct arena arena;
+    struct buf encoded = BUF_INIT, target = BUF_INIT;
+    arena_init(&arena);
+    struct feed_cursor cursor =
+        feed_cursor_new(history, (struct feed_filter){.type = CHANNEL_TYPE_ANY}, FAKE_SLOTS, &arena);
+    cursor.slots[0].is_included = true;
+    feed_cursor_encode(&encoded, &cursor);
+    buf_append_string(&target, "/v1/changes?cursor=");
+    base64url_append(&target, buf_bytes(&encoded));
+
+    (void)ask("GET", buf_string(&target), NULL, NULL);
+    buf_done(&target);
+    buf_done(&encoded);
+    arena_done(&arena);
+}
+
+START_TEST(a_cursor_from_before_a_restore_is_refused)
+{
+    start();
+    fake_node_fail(node, NODE_CALL_READ, ERR_NO_LEADER, 0); /* a feed that is accepted ends at its first read */
+
+    ask_feed_of(node_history(node));
+    ck_assert_msg(client_has(&client, "\"code\":\"no_leader\""), "%s", client.reply);
+    ask_feed_of(node_history(node) + 1);
+    ck_assert_msg(client_has(&client, "\"code\":\"unknown_history\""), "%s", client.reply);
     stop();
 }
 END_TEST
@@ -962,6 +1030,9 @@ static const TTest *const *all_tests(size_t *ret_count)
                                  a_body_that_arrives_during_the_stop_is_answered,
                                  readyz_warns_of_a_full_disk,
                                  readyz_fails_while_the_log_is_applied,
+                                 safe_to_stop_does_not_rely_on_an_earlier_check,
+                                 a_node_that_is_cut_off_sends_no_backup,
+                                 a_cursor_from_before_a_restore_is_refused,
                                  stops_at_once,
                                  refuses_bad_options};
     memcpy(tests, rows, sizeof(rows));

@@ -272,6 +272,24 @@ START_TEST(the_retry_of_a_job_that_has_begun_gets_no_503)
 }
 END_TEST
 
+START_TEST(a_request_with_the_same_salt_names_the_same_job)
+{
+    const char *salt = ",\"salt\":\"00112233445566778899aabbccddeeff\"";
+    char first[64], repeated[64], other[64];
+    start();
+    ck_assert_int_eq(ask_ann("delete", salt), 202);
+    take_job(first);
+    ck_assert_int_eq(ask_ann("delete", salt), 202);
+    take_job(repeated);
+    ck_assert_int_eq(ask_ann("delete", ""), 202);
+    take_job(other);
+
+    ck_assert_str_eq(repeated, first);
+    ck_assert_str_ne(other, first);
+    stop();
+}
+END_TEST
+
 START_TEST(exports_can_be_resumed)
 {
     char cursor[160] = "", target[256];
@@ -312,5 +330,5 @@ Suite *suite_users(void)
                       the_commands_of_a_job_count_as_memory_of_its_request, a_job_that_waits_names_the_nodes,
                       a_job_that_is_done_does_not_run_again, slots_without_a_leader,
                       the_retry_of_a_job_that_has_begun_gets_no_503, exports_can_be_resumed,
-                      a_running_job_has_no_certificate);
+                      a_running_job_has_no_certificate, a_request_with_the_same_salt_names_the_same_job);
 }

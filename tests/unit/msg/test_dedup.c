@@ -93,6 +93,33 @@ START_TEST(a_retry_does_not_write_the_open_batch)
 }
 END_TEST
 
+/* Sends the text with a number, and deletes it. Returns the hash of the dedup row, which outlives the message. */
+static struct hash128 row_left_by(const char *text)
+{
+    struct rig rig = {0};
+    uint64_t generation;
+    struct hash128 id;
+    rig_open_memory(&rig);
+    rig_append(&rig, "room", message_of(text, "n1"));
+    rig_delete(&rig, "room", 1, 1);
+    rig_flush(&rig);
+
+    struct store_iter *iter = store_iter_dedup(rig.store, NULL, room_slot());
+    ck_assert(store_iter_next(iter));
+    const struct row_dedup *row = store_iter_dedup_row(iter, &generation, &id);
+    struct hash128 ret = row_dedup_hash(room_slot(), generation, channel_of("room"), id, row);
+    ck_assert_int_eq(store_iter_done(iter), OK);
+    rig_close(&rig);
+    return ret;
+}
+
+/* With a hash of the text, whoever reads the files could test guesses of a deleted message. */
+START_TEST(a_dedup_row_says_nothing_about_the_text)
+{
+    ck_assert(hash128_is_equal(row_left_by("yes"), row_left_by("no")));
+}
+END_TEST
+
 START_TEST(twins_in_one_batch)
 {
     enum { FIRST, TWIN, OTHER_TEXT, OTHER_NUMBER, MESSAGES };
@@ -465,12 +492,12 @@ END_TEST
 
 Suite *suite_dedup(void)
 {
-    return UNIT_SUITE("dedup", 20, a_retry_gives_the_first_result, a_number_belongs_to_one_sender_in_one_channel,
-                      a_retry_does_not_write_the_open_batch, twins_in_one_batch,
-                      a_retry_never_revives_a_deleted_message, generations_expire_as_a_whole,
-                      the_newest_generation_continues_if_there_are_too_many, found_by_client_msg_no,
-                      retries_are_found_with_and_without_ids_in_memory, generations_share_too_little_memory,
-                      a_table_of_ids_grows_only_when_it_is_three_quarters_full,
-                      an_append_does_not_search_again_for_what_its_look_ahead_found_absent,
-                      a_leader_knows_each_blocked_user, a_withheld_message_keeps_only_what_decides_its_result);
+    return UNIT_SUITE(
+        "dedup", 20, a_retry_gives_the_first_result, a_number_belongs_to_one_sender_in_one_channel,
+        a_retry_does_not_write_the_open_batch, twins_in_one_batch, a_retry_never_revives_a_deleted_message,
+        generations_expire_as_a_whole, the_newest_generation_continues_if_there_are_too_many, found_by_client_msg_no,
+        retries_are_found_with_and_without_ids_in_memory, generations_share_too_little_memory,
+        a_table_of_ids_grows_only_when_it_is_three_quarters_full,
+        an_append_does_not_search_again_for_what_its_look_ahead_found_absent, a_leader_knows_each_blocked_user,
+        a_withheld_message_keeps_only_what_decides_its_result, a_dedup_row_says_nothing_about_the_text);
 }

@@ -268,11 +268,35 @@ START_TEST(a_replica_behind_a_position_sends_nothing)
 }
 END_TEST
 
+START_TEST(a_position_from_before_a_restore_is_refused)
+{
+    enum { HISTORY = 1 };
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    rig_fill(&rig, name, 2);
+    rig_flush(&rig);
+
+    const struct msg_reader readers[] = {{.channel = channel_of(name), .position.history = HISTORY + 1},
+                                         {.channel = channel_of(name), .position.history = HISTORY}};
+    const struct msg_changes_query query = {
+        .slot = slot(), .history = HISTORY, .readers = readers, .readers_count = 2, .limit = 10};
+    struct msg_changes changes;
+    ck_assert_ok(msg_get_changes(rig.msg, &query, &rig.arena, &changes, why));
+
+    ck_assert_int_eq(changes.items[0].err, ERR_UNKNOWN_HISTORY);
+    ck_assert_uint_eq(changes.items[0].messages_count, 0);
+    ck_assert_int_eq(changes.items[1].err, OK);
+    ck_assert_uint_eq(changes.items[1].messages_count, 2);
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_edit(void)
 {
     return UNIT_SUITE("edit", 120, a_repeated_edit_gets_the_first_result, a_late_edit_does_not_bring_its_text_back,
                       an_edit_needs_its_message, payloads_of_refused_edits_are_marked,
                       a_send_that_is_repeated_after_an_edit_is_marked, a_delete_counts_the_bytes_of_the_last_versions,
                       many_edited_messages_are_deleted_in_steps, a_message_can_begin_with_a_later_version,
-                      installs_bring_edits, a_replica_behind_a_position_sends_nothing);
+                      installs_bring_edits, a_replica_behind_a_position_sends_nothing,
+                      a_position_from_before_a_restore_is_refused);
 }

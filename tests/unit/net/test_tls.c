@@ -108,6 +108,27 @@ START_TEST(strangers_are_refused)
 }
 END_TEST
 
+START_TEST(a_peer_of_another_authority_gets_no_reply)
+{
+    static struct rig rig;
+    struct raw raw;
+    struct hello hello;
+    struct frame frame;
+    char *other_authority = foreign("test-cluster");
+    start_one(&rig);
+
+    raw_connect(&raw, net_port(rig.net));
+    (void)raw_begin_tls(&raw, other_authority, 2);
+    raw_hello_fill(&hello, 2, 1);
+    raw_hello(&raw, &hello);
+    ck_assert(!raw_frame(&raw, &frame));
+
+    raw_close(&raw);
+    rig_stop(&rig);
+    free(other_authority);
+}
+END_TEST
+
 /* A HELLO with a high start counter for another node must not be stored, or that node would be
  * refused later. */
 START_TEST(a_certificate_is_valid_for_one_node)
@@ -406,6 +427,7 @@ Suite *suite_tls(void)
 {
     const TTest *const tests[] = {nodes_connect_with_certificates,
                                   strangers_are_refused,
+                                  a_peer_of_another_authority_gets_no_reply,
                                   a_certificate_is_valid_for_one_node,
                                   the_connecting_side_checks_the_certificate,
                                   a_slow_tls_handshake_times_out,

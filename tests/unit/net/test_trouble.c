@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/rng.h"
+#include "net/limits.h"
 #include "rig.h"
 #include "sys/clock.h"
 #include "wire/packet.h"
@@ -130,6 +131,26 @@ START_TEST(a_silent_peer_times_out)
     rig_wait_up(&duo.rig, 2, false);
     ck_assert_uint_eq(rig_seen(&duo.rig, 2).gones, 0);
     ck_assert_uint_ge(rig_status(&duo.rig).timeouts, 1);
+    duo_stop(&duo);
+}
+END_TEST
+
+/* A node sends a ping only in a check of its links, and each check counts towards the silence. So the pings measure
+ * the silence, however slow the machine is. */
+START_TEST(a_link_is_closed_after_a_few_unanswered_pings)
+{
+    enum { SILENT_CHECKS = 4 };
+    static struct duo duo;
+    struct frame frame;
+    rig_init(&duo.rig, 1);
+    duo.rig.options.ping_ms = NET_CHECK_MS;
+    duo.rig.options.silent_ms = SILENT_CHECKS * NET_CHECK_MS;
+    unit_clock_stop();
+    duo_start(&duo, 0);
+    unit_clock_run();
+
+    for (unsigned pings = 0; raw_frame(&duo.out, &frame); pings += frame.kind == FRAME_PING)
+        ck_assert_uint_le(pings, 2 * SILENT_CHECKS);
     duo_stop(&duo);
 }
 END_TEST
@@ -429,9 +450,9 @@ END_TEST
 
 #define TESTS                                                                                                          \
     a_closed_connection_is_reported_at_once, connections_that_break_repeatedly, a_new_connection_replaces_the_old_one, \
-        a_silent_peer_times_out, half_open_connections, invalid_data_closes_the_connection,                            \
-        connections_without_hello_get_few_resources, idle_connections_do_not_keep_a_peer_out,                          \
-        buffers_for_a_slow_reader_are_limited, heartbeats_overtake_appends,                                            \
+        a_silent_peer_times_out, a_link_is_closed_after_a_few_unanswered_pings, half_open_connections,                 \
+        invalid_data_closes_the_connection, connections_without_hello_get_few_resources,                               \
+        idle_connections_do_not_keep_a_peer_out, buffers_for_a_slow_reader_are_limited, heartbeats_overtake_appends,   \
         installs_to_a_slow_reader_count_as_being_sent, a_callback_may_remove_the_peer
 
 Suite *suite_trouble(void)

@@ -383,6 +383,29 @@ START_TEST(a_restored_slot_is_read_when_nothing_is_due)
 }
 END_TEST
 
+/* Until its cluster begins, a slot has no voter. That must not be taken for a slot that another voter may lead. */
+START_TEST(a_restored_slot_waits_for_expiry_until_its_cluster_begins)
+{
+    struct world_options options;
+    world_options_init(&options, /* nodes */ 2, /* seed */ 7);
+    options.has_handshakes = true;
+    struct world *world = world_new(&options);
+    test_start(world, 1);
+    start_as_restored(world);
+    struct node *node = world_node(world, 1);
+
+    world_run(world, MINUTE_MS);
+    ck_assert_uint_eq(node_history(node), 0);
+    ck_assert(node_group(node, 0)->awaits_expiry_after_restore);
+
+    test_start(world, 2);
+    world_run(world, MINUTE_MS);
+    ck_assert_uint_ne(node_history(node), 0);
+    ck_assert(!node_group(node, 0)->awaits_expiry_after_restore);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(sends_do_not_keep_a_restored_slot_from_being_read)
 {
     struct world *world = test_world(1, NULL);
@@ -601,5 +624,6 @@ Suite *suite_retention(void)
         an_idle_channel_keeps_its_name, a_restored_slot_is_read_when_nothing_is_due, late_expiry_is_overdue,
         sends_do_not_keep_a_restored_slot_from_being_read, a_busy_channel_has_one_delete_a_second,
         a_backlog_in_one_channel_is_overdue, the_loop_does_not_pass_removed_delete_records,
-        retention_with_a_full_delete_log_is_not_logged, scans_find_the_channels_that_do_not_fit_into_the_schedule);
+        retention_with_a_full_delete_log_is_not_logged, scans_find_the_channels_that_do_not_fit_into_the_schedule,
+        a_restored_slot_waits_for_expiry_until_its_cluster_begins);
 }

@@ -581,6 +581,45 @@ START_TEST(a_forced_collection_continues_until_it_is_done)
 }
 END_TEST
 
+/* Removes all that an operator can remove from the delete log. Returns whether the job is left. */
+static bool has_job_after_forced_collection(struct world *world, node_id id)
+{
+    struct test_call call = {.call = {.kind = NODE_CALL_COLLECT, .collect.force_floor = true}};
+    ck_assert_int_eq(test_call_start(world, id, &call, TEST_CALL_MS), OK);
+    test_wait_ok(world, &call, TEST_CALL_MS);
+    test_call_done(&call);
+
+    const struct bytes name = bytes_of_string("job-1");
+    struct msg_query query = {.kind = MSG_QUERY_DELETE_JOBS, .jobs = {.ids = &name, .ids_count = 1}};
+    struct msg_answer answer;
+    struct arena arena;
+    arena_init(&arena);
+    ck_assert_int_eq(node_ask(world_node(world, id), &query, &arena, &answer, NULL), OK);
+    arena_done(&arena);
+    return answer.delete_jobs.count == 1;
+}
+
+START_TEST(a_forced_collection_keeps_a_job_until_all_have_purged_it)
+{
+    node_id leader;
+    struct world *world = test_world(NODES, &leader);
+    node_id down = node_after(leader, NODES);
+    ck_assert_int_eq(send_as(world, leader, "bob", "a"), OK);
+    world_run(world, NODE_LAZY_SYNC_MS);
+
+    world_crash(world, down, MEMDISK_KEEP_ALL);
+    begin(world, leader, "bob", /* blocks */ false);
+    world_run(world, JOB_MS);
+    ck_assert_uint_eq(count_of(world, leader, "bob"), 0);
+    ck_assert(has_job_after_forced_collection(world, leader));
+
+    test_start(world, down);
+    world_run(world, 2 * JOB_MS);
+    ck_assert(!has_job_after_forced_collection(world, leader));
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_delete_job(void)
 {
     return UNIT_SUITE("delete_job", 60, a_job_is_proven_when_every_member_has_deleted,
@@ -591,5 +630,6 @@ Suite *suite_delete_job(void)
                       blocked_work_is_reported_until_it_is_done, an_old_job_is_removed_from_a_slot_without_deletes,
                       a_consumer_that_does_not_confirm_becomes_overdue, a_backlog_ends_in_steps,
                       a_command_with_an_invalid_stored_name_is_not_proposed, the_leader_ends_a_large_job_in_parts,
-                      a_forced_collection_continues_until_it_is_done);
+                      a_forced_collection_continues_until_it_is_done,
+                      a_forced_collection_keeps_a_job_until_all_have_purged_it);
 }

@@ -1473,6 +1473,92 @@ START_TEST(slots_that_wait_for_a_node_do_not_delay_others)
 }
 END_TEST
 
+/* For example, node 1 reaches node 2 only through a proxy. */
+START_TEST(the_options_of_a_node_say_where_it_reaches_a_member)
+{
+    struct world *world = member_world(3, 3, 1);
+    world_stop(world, 1);
+    (void)snprintf(world->members[1].address, sizeof(world->members[1].address), "proxy:7");
+    test_start(world, 1);
+
+    struct node *node = world_node(world, 1);
+    const struct members_row *row = members_find(node_members(node), 2);
+    ck_assert_str_ne(row->address, "proxy:7");
+    ck_assert_str_eq(node_address_of(node, row), "proxy:7");
+    world_free(world);
+}
+END_TEST
+
+/* Node 2 starts on a copy of the volume of the single node 1. */
+START_TEST(a_single_node_is_renamed_only_if_its_old_name_is_not_configured)
+{
+    struct world *world = member_world(2, 1, 1);
+    struct machine *copy = &world->machines[2];
+    struct why why = {0};
+    world_stop(world, 1);
+    memdisk_free(copy->disk);
+    copy->disk = memdisk_clone(world->machines[1].disk);
+
+    ck_assert_int_eq(world_start(world, 2, &why), ERR_WRONG_IDENTITY);
+    ck_assert_msg(strstr(why.text, "belongs to node '1', but this is node '2'") != NULL, "%s", why.text);
+
+    copy->is_alone = true;
+    test_start(world, 2);
+    ck_assert_str_eq(members_find(node_members(copy->node), 1)->name, "2");
+    world_free(world);
+}
+END_TEST
+
+/* Expects what the node says about an empty node 3, if that name was replaced `count` times, age_ms ago. The world has
+ * too few machines to replace it so often, so the replacements are put into the table. */
+static void expect_after_replacements(struct node *node, uint32_t count, uint64_t age_ms, const char *text)
+{
+    struct members *table = &node->membership->table;
+    struct why why = {0};
+    ck_assert_uint_eq(table->earlier_count, 0);
+    while (table->earlier_count < count) {
+        table->earlier[table->earlier_count++] = (struct members_operation){
+            .state = MEMBERS_OPERATION_DONE, .node = 3, .replaced = 3, .started_ms = node_time_ms(node) - age_ms};
+    }
+
+    node_explain_blank(node, 3, /* is_restored */ false, &why);
+    ck_assert_msg(strstr(why.text, text) != NULL, "%s", why.text);
+    table->earlier_count = 0;
+}
+
+START_TEST(a_name_is_replaced_at_most_five_times_an_hour)
+{
+    enum { MINUTE_MS = 60000 };
+    struct world *world = member_world(3, 3, 1);
+    world_crash(world, 3, MEMDISK_KEEP_ALL);
+    world_run(world, 2 * SETTLE_MS);
+    struct node *leader = world_node(world, world_elect(world, 0));
+    leader->options.auto_replace = true;
+
+    expect_after_replacements(leader, 4, 59 * MINUTE_MS, "is about to be replaced");
+    expect_after_replacements(leader, 5, 59 * MINUTE_MS, "that happened too often");
+    expect_after_replacements(leader, 5, 61 * MINUTE_MS, "is about to be replaced");
+    world_free(world);
+}
+END_TEST
+
+/* Without the file, nothing shows whether the end of the log is lost, and a delete with it. */
+START_TEST(the_only_voter_does_not_lead_without_its_promise_file)
+{
+    struct world *world = member_world(2, 1, 1);
+    (void)send_to(world, 1, 0, "text");
+    world_stop(world, 1);
+    memdisk_wipe_promise(world->machines[1].disk);
+
+    for (int starts = 0; starts < 2; starts++) { /* the second start finds a new file */
+        test_start(world, 1);
+        ck_assert_uint_eq(world_elect(world, 0), 0);
+        world_crash(world, 1, MEMDISK_KEEP_ALL);
+    }
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_member(void)
 {
     Suite *suite = suite_create("member");
@@ -1517,6 +1603,10 @@ Suite *suite_member(void)
     tcase_add_test(tcase, the_first_change_needs_no_node_that_is_down);
     tcase_add_test(tcase, a_node_is_asked_who_it_is_before_it_is_added);
     tcase_add_test(tcase, a_newer_table_is_relayed_after_a_pending_announcement);
+    tcase_add_test(tcase, the_options_of_a_node_say_where_it_reaches_a_member);
+    tcase_add_test(tcase, a_single_node_is_renamed_only_if_its_old_name_is_not_configured);
+    tcase_add_test(tcase, a_name_is_replaced_at_most_five_times_an_hour);
+    tcase_add_test(tcase, the_only_voter_does_not_lead_without_its_promise_file);
     suite_add_tcase(suite, tcase);
     return suite;
 }

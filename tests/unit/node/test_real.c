@@ -17,6 +17,7 @@
 #include "helpers.h"
 #include "node/disk/background.h"
 #include "node/real/real.h"
+#include "store/rocks.h"
 #include "sys/clock.h"
 #include "sys/file.h"
 #include "sys/thread.h"
@@ -830,6 +831,30 @@ START_TEST(a_stopping_node_sleeps_while_it_waits_for_a_job)
 }
 END_TEST
 
+/* The linker sends calls of this function here. A purge finds deleted rows by these counters. */
+__typeof__(rocksdb_perfcontext_metric) __real_rocksdb_perfcontext_metric, __wrap_rocksdb_perfcontext_metric;
+static atomic_bool lacks_counters;
+
+uint64_t __wrap_rocksdb_perfcontext_metric(rocksdb_perfcontext_t *counters, int metric)
+{
+    return lacks_counters ? 0 : __real_rocksdb_perfcontext_metric(counters, metric);
+}
+
+START_TEST(a_node_does_not_start_if_its_rocksdb_cannot_purge)
+{
+    char *dir = unit_temp_dir();
+    struct node_options options = options_of(dir);
+    struct node *node = NULL;
+    struct why why = {0};
+
+    lacks_counters = true;
+    ck_assert_int_eq(node_start(&options, &node, &why), ERR_NOT_SUPPORTED);
+    ck_assert_msg(strstr(why.text, "performance counters") != NULL, "%s", why.text);
+    lacks_counters = false;
+    free(dir);
+}
+END_TEST
+
 Suite *suite_real(void)
 {
     return UNIT_SUITE("real", 120, four_threads_write_and_all_is_there_after_a_restart, a_node_drains_under_load,
@@ -838,5 +863,6 @@ Suite *suite_real(void)
                       a_start_with_too_little_free_space_is_refused, a_call_that_applies_nothing_is_reported,
                       the_thread_takes_the_jobs_of_a_slow_disk, a_loop_that_hangs_between_turns_stops_the_node,
                       no_thread_has_a_lower_priority, an_idle_node_does_not_list_its_tables,
-                      a_stopping_node_sleeps_while_it_waits_for_a_job);
+                      a_stopping_node_sleeps_while_it_waits_for_a_job,
+                      a_node_does_not_start_if_its_rocksdb_cannot_purge);
 }

@@ -2,6 +2,7 @@
 /* The two limits of free disk space, and the ballast file. */
 #include "helpers.h"
 #include "memdisk_internal.h"
+#include "node/disk/space.h"
 #include "node/limits.h"
 
 Suite *suite_space(void);
@@ -605,6 +606,45 @@ START_TEST(a_follower_without_free_space_stores_what_a_new_leader_needs)
 }
 END_TEST
 
+/* Another program takes all space between two measurements. A write without space would stop a simulated node. */
+START_TEST(a_batch_beyond_the_preallocated_space_waits_for_a_measurement)
+{
+    static char payload[400 << 10];
+    memset(payload, 'x', sizeof(payload) - 1);
+    struct world *world = world_of(1, 1);
+    (void)world_elect(world, 0);
+
+    leave(world, 1, 0);
+    ck_assert_int_eq(command_err(world, 1, test_append("c", payload, NULL)), OK);
+
+    ck_assert_int_eq(world->machines[1].fatal, OK);
+    ck_assert_uint_eq(world->machines[1].ballast_bytes, 0); /* the measurement has made the space */
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_node_whose_write_waits_for_space_refuses_sends_and_stays_up)
+{
+    struct world *world = world_of(1, 1);
+    struct machine *machine = &world->machines[1];
+    (void)world_elect(world, 0);
+
+    /* The disk thread tries its write again and again, for longer than a disk may hang. So it measures nothing. */
+    machine->is_disk_stalled = true;
+    for (int ms = 0; ms < 2 * NODE_DISK_STUCK_MS; ms += NODE_SECOND_MS) {
+        (void)space_pause(machine->node, "no space for a table");
+        world_run(world, NODE_SECOND_MS);
+        ck_assert_int_eq(command_err(world, 1, test_append("c", "x", NULL)), ERR_DISK_FULL);
+    }
+    ck_assert_int_eq(machine->fatal, OK);
+
+    machine->is_disk_stalled = false;
+    world_run(world, 3000);
+    ck_assert_int_eq(command_err(world, 1, test_append("c", "x", NULL)), OK);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_space(void)
 {
     return UNIT_SUITE(
@@ -616,5 +656,7 @@ Suite *suite_space(void)
         one_full_voter_of_two_is_enough_to_refuse, a_full_follower_that_is_behind_takes_no_deletes,
         timers_leave_the_reserve_to_deletes, a_node_without_a_free_byte_reads_and_recovers, an_election_waits_for_space,
         a_leader_stays_when_a_shared_disk_fills_at_once, refused_entries_take_no_space,
-        a_full_follower_that_is_behind_answers_reads, a_follower_without_free_space_stores_what_a_new_leader_needs);
+        a_full_follower_that_is_behind_answers_reads, a_follower_without_free_space_stores_what_a_new_leader_needs,
+        a_batch_beyond_the_preallocated_space_waits_for_a_measurement,
+        a_node_whose_write_waits_for_space_refuses_sends_and_stays_up);
 }

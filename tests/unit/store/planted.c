@@ -82,6 +82,18 @@ void set_option(struct fixture *f, const char *name, const char *value)
     mutex_unlock(&rocks->space.options_lock);
 }
 
+struct rocks *open_without_compactions(struct fixture *f)
+{
+    const char *const name = "disable_auto_compactions", *const value = "true";
+    fixture_open(f, ON_ROCKS);
+    struct rocks *rocks = rocks_of(f->store->engine);
+    mutex_lock(&rocks->space.options_lock);
+    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
+        ck_assert(rocks_set_options(rocks, cf, 1, &name, &value));
+    mutex_unlock(&rocks->space.options_lock);
+    return rocks;
+}
+
 int count_tables(struct fixture *f, int level)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f->store->engine)->db);

@@ -22,7 +22,11 @@ int count_left(const struct fixture *f, const struct planted *planted);
 /* Writes about so many KiB of random messages, spread over the keys. */
 void write_noise(struct fixture *f, struct rng *rng, uint32_t kib);
 void set_option(struct fixture *f, const char *name, const char *value); /* of RocksDB */
+/* Opens a new store in which RocksDB starts no compaction by itself, and returns its engine. Such a compaction can do
+ * the work of a purge, so a test that judges a mutant would depend on when it runs. */
+struct rocks *open_without_compactions(struct fixture *f);
 int count_tables(struct fixture *f, int level);
-extern atomic_uint manual_compactions; /* how many this process has begun; counted in test_selftest.c */
+extern atomic_uint manual_compactions;    /* how many this process has begun; counted in test_selftest.c */
+extern atomic_bool skips_next_compaction; /* the next one of them does nothing */
 
 #endif

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "fixture.h"
+#include "planted.h"
 #include "store/internal.h"
 #include "store/rocks.h"
 #include "sys/clock.h"
@@ -215,10 +215,92 @@ START_TEST(a_change_of_options_without_space_is_repeated)
 }
 END_TEST
 
+START_TEST(a_flush_waits_until_its_table_fits)
+{
+    struct fixture f;
+    struct rng rng = rng_of(1);
+    fixture_open(&f, ON_ROCKS);
+    write_noise(&f, &rng, 4 << 10);
+
+    fixture_free_bytes = 3 << 20;
+    assert_err(store_flush(f.store, &f.why), ERR_DISK_FULL);
+    ck_assert_int_eq(count_tables(&f, 0), 0);
+
+    fixture_free_bytes = 0;
+    assert_ok(store_flush(f.store, &f.why));
+    ck_assert_int_eq(count_tables(&f, 0), 1);
+    fixture_done(&f);
+}
+END_TEST
+
+START_TEST(compactions_and_purges_leave_the_reserve)
+{
+    enum { RESERVE_BYTES = 64 << 20, SLOT = 3 };
+    struct fixture f;
+    struct planted gone;
+    struct store_purge of_slot = {0};
+    const char *kept;
+    fixture_open(&f, ON_ROCKS);
+    plant(&f, &gone, SLOT);
+    assert_ok(store_flush(f.store, &f.why));
+    remove_all(&f, SLOT);
+    store_purge_add_slot(&of_slot, SLOT);
+    store_keep_free(f.store, RESERVE_BYTES);
+    unsigned compactions = atomic_load(&manual_compactions);
+
+    fixture_free_bytes = RESERVE_BYTES - 1;
+    assert_err(store_compact(f.store, STORE_MESSAGES, &(bool){false}, &f.why), ERR_DISK_FULL);
+    assert_err(store_purge(f.store, &of_slot, &kept, &f.why), ERR_DISK_FULL);
+    ck_assert_uint_eq(atomic_load(&manual_compactions), compactions);
+
+    fixture_free_bytes = 2 * RESERVE_BYTES;
+    assert_ok(store_compact(f.store, STORE_MESSAGES, &(bool){false}, &f.why));
+    fixture_free_bytes = 0;
+    store_purge_done(&of_slot);
+    fixture_done(&f);
+}
+END_TEST
+
+static bool allows_compactions(struct rocks *rocks)
+{
+    rocks_update_auto_compactions(rocks);
+    mutex_lock(&rocks->space.options_lock);
+    bool ret = rocks->space.is_auto_compaction_on[ROCKS_DEFAULT];
+    mutex_unlock(&rocks->space.options_lock);
+    return ret;
+}
+
+/* Level 0 grows beyond its usual size while compactions are off. The next one then needs space for all of it. */
+START_TEST(compactions_resume_only_if_level_0_fits)
+{
+    enum { MIB = 1 << 20, RESERVE_BYTES = 8 * MIB, LEVEL_0_BYTES = 6 * MIB };
+    struct fixture f;
+    struct rng rng = rng_of(1);
+    struct rocks *rocks = open_without_compactions(&f);
+    mutex_lock(&rocks->space.options_lock);
+    rocks->options.levels_for_writes.base_bytes = MIB; /* the usual size */
+    mutex_unlock(&rocks->space.options_lock);
+    write_noise(&f, &rng, LEVEL_0_BYTES >> 10);
+    assert_ok(store_flush(f.store, &f.why));
+
+    fixture_free_bytes = RESERVE_BYTES;
+    ck_assert(!allows_compactions(rocks));
+    fixture_free_bytes = RESERVE_BYTES + LEVEL_0_BYTES - MIB;
+    ck_assert(!allows_compactions(rocks));
+    fixture_free_bytes = RESERVE_BYTES + LEVEL_0_BYTES + MIB;
+    ck_assert(allows_compactions(rocks));
+
+    fixture_free_bytes = 0;
+    fixture_done(&f);
+}
+END_TEST
+
 Suite *suite_full(void)
 {
     return UNIT_SUITE("full", 60, a_write_waits_until_rocksdb_resumes,
                       nothing_follows_a_failed_write_in_the_write_ahead_log, only_lasting_space_asks_for_a_new_open,
                       another_error_is_not_waited_for, without_preallocated_space_a_write_waits_outside_rocksdb,
-                      a_write_waits_for_a_file_of_the_raft_log, a_change_of_options_without_space_is_repeated);
+                      a_write_waits_for_a_file_of_the_raft_log, a_change_of_options_without_space_is_repeated,
+                      a_flush_waits_until_its_table_fits, compactions_and_purges_leave_the_reserve,
+                      compactions_resume_only_if_level_0_fits);
 }

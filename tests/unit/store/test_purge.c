@@ -13,11 +13,11 @@
 #include "store/ttl.h"
 #include "sys/file.h"
 
-/* Whether RocksDB has no flush or compaction to do. */
+/* Whether RocksDB has no flush or compaction of messages to do. */
 static bool is_idle(struct fixture *f)
 {
     struct rocks *rocks = rocks_of(f->store->engine);
-    return rocks_property_sum(rocks, "rocksdb.compaction-pending") == 0 &&
+    return rocks_property_of(rocks, ROCKS_DEFAULT, "rocksdb.compaction-pending") == 0 &&
            rocks_property(rocks, "rocksdb.num-running-flushes") == 0 &&
            rocks_property(rocks, "rocksdb.num-running-compactions") == 0;
 }
@@ -89,7 +89,7 @@ START_TEST(purged_messages_are_in_no_file)
 {
     struct fixture f;
     struct planted gone, stays;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &gone, 3);
     plant(&f, &stays, 5);
     if (_i == 1) /* in tables, with the deletes in another one */
@@ -109,11 +109,33 @@ START_TEST(purged_messages_are_in_no_file)
 }
 END_TEST
 
+/* A compaction can leave the rows: it may only move their table, or an automatic one may have moved them away. */
+START_TEST(a_purge_searches_again_after_a_compaction)
+{
+    struct fixture f;
+    struct planted gone;
+    struct store_purge of_room = {0};
+    assert_ok(rocks_test_purge(open_without_compactions(&f), &f.why)); /* so that it does not meet the skip */
+    plant(&f, &gone, 3);
+    assert_ok(store_flush(f.store, &f.why));
+    remove_all(&f, 3);
+    store_purge_add_messages(&of_room, 3, channel_of(2, "a"), (struct range){1, MESSAGES});
+
+    skips_next_compaction = true;
+    ck_assert_str_eq(purge(&f, &of_room), "nothing");
+
+    ck_assert(!skips_next_compaction);
+    ck_assert_int_eq(count_left(&f, &gone), 0);
+    store_purge_done(&of_room);
+    fixture_done(&f);
+}
+END_TEST
+
 START_TEST(several_ranges_are_purged_from_a_common_table)
 {
     struct fixture f;
     struct planted gone[3], stays;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     for (uint32_t i = 0; i < 3; i++)
         plant(&f, &gone[i], 10 * i);
     plant(&f, &stays, 15);
@@ -137,7 +159,7 @@ START_TEST(a_table_around_the_slot_does_not_block_a_purge)
 {
     struct fixture f;
     struct planted before, after;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &before, 3);
     plant(&f, &after, 5);
     assert_ok(store_flush(f.store, &f.why));
@@ -156,7 +178,7 @@ START_TEST(a_snapshot_keeps_removed_messages)
 {
     struct fixture f;
     struct planted gone;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &gone, 3);
     struct store_snapshot *snapshot = store_snapshot_new(f.store);
     remove_all(&f, 3);
@@ -181,7 +203,7 @@ START_TEST(an_iterator_keeps_removed_messages)
 {
     struct fixture f;
     struct planted gone;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &gone, 3);
     assert_ok(store_flush(f.store, &f.why));
     struct store_iter *iter = store_iter_slot_messages(f.store, NULL, 3);
@@ -202,6 +224,18 @@ START_TEST(an_iterator_keeps_removed_messages)
 }
 END_TEST
 
+static uint64_t newest_table(struct fixture *f)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f->store->engine)->db);
+    uint64_t newest = 0;
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        uint64_t number = rocks_table_number(rocksdb_livefiles_name(files, i));
+        newest = MAX(number, newest);
+    }
+    rocksdb_livefiles_destroy(files);
+    return newest;
+}
+
 /* RocksDB leaves the file if a lookup has read it last. No test can pause a lookup, so this one puts the file back.
  * _i is 1: as a copy that an automatic compaction has made during the purge. */
 START_TEST(an_old_table_that_nothing_reads_is_removed)
@@ -210,7 +244,7 @@ START_TEST(an_old_table_that_nothing_reads_is_removed)
     struct planted gone;
     struct file_names names;
     char path[700], kept[700];
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &gone, 3);
     assert_ok(store_flush(f.store, &f.why));
     snprintf(path, sizeof(path), "%s/db", f.dir);
@@ -230,13 +264,17 @@ START_TEST(an_old_table_that_nothing_reads_is_removed)
 
     /* RocksDB looks for unused files at the end of each flush and compaction, so the table returns after the last one.
      * A deletion that it has queued can still take the table, and then the loop repeats. */
-    unit_wait_for(is_idle(&f));
+    struct rocks *rocks = rocks_of(f.store->engine);
+    unit_wait_for(rocks_property(rocks, "rocksdb.num-running-flushes") == 0 && waits_for_deletion(&f, "iterator"));
+    uint64_t newest = newest_table(&f);
+    of_slot.unused_file_sightings = 0;
     const char *obstacle;
     do {
         ck_assert_int_eq(count_left(&f, &gone), 0);
         ck_assert_int_eq(link(kept, path), 0);
         assert_ok(store_purge(f.store, &of_slot, &obstacle, &f.why));
     } while (obstacle == NULL);
+    ck_assert_uint_gt(newest_table(&f), newest); /* the purge has flushed, so that RocksDB looks again */
     unit_wait_for(strcmp(purge(&f, &of_slot), "nothing") == 0);
     ck_assert_int_eq(count_left(&f, &gone), 0);
     store_purge_done(&of_slot);
@@ -249,7 +287,7 @@ START_TEST(writes_during_a_purge_do_not_keep_it_open)
 {
     struct fixture f;
     struct planted gone;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &gone, 3);
     remove_all(&f, 3);
     struct store_purge of_slot = {0};
@@ -273,7 +311,7 @@ START_TEST(a_purge_waits_until_the_write_ahead_log_is_gone)
     struct planted gone;
     char *error = NULL;
     const char *kept;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &gone, 3);
     remove_all(&f, 3);
     struct rocks *rocks = rocks_of(f.store->engine);
@@ -295,7 +333,7 @@ START_TEST(a_rotated_copy_of_the_write_ahead_log_blocks_a_purge)
     struct fixture f;
     struct store_purge without_keys = {0};
     const char *kept;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     char *copy = store_path_in(f.dir, "db/000004.log.1.gz");
     assert_ok(file_write_atomic(copy, TEXT("payloads"), 0600, NULL));
 
@@ -318,7 +356,7 @@ START_TEST(removed_delete_records_are_in_no_file)
     bool removes_only_the_record = _i == 0;
     struct fixture f;
     struct planted reasons;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &reasons, RECORDS_SLOT);
 
     /* One planted text is also the reason of a delete. So it survives the purge of the messages. */
@@ -353,7 +391,7 @@ START_TEST(names_in_keys_are_in_no_file)
     struct fixture f;
     struct planted names;
     struct rng rng = rng_of(1);
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     for (int m = 0; m < MESSAGES; m++)
         for (int i = 0; i < PAYLOAD_BYTES; i++)
             names.payloads[m][i] = (uint8_t)rng_next(&rng);
@@ -380,7 +418,7 @@ START_TEST(a_purge_of_a_slot_removes_its_former_values)
     struct fixture f;
     struct planted names;
     struct rng rng = rng_of(1);
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     for (int m = 0; m < MESSAGES; m++)
         for (int i = 0; i < PAYLOAD_BYTES; i++)
             names.payloads[m][i] = (uint8_t)rng_next(&rng);
@@ -411,7 +449,7 @@ START_TEST(another_purge_can_run_in_the_pause_of_a_purge)
     struct fixture f;
     struct planted gone, urgent;
     struct rng rng = rng_of(1);
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &urgent, URGENT_SLOT);
     memset(&gone, 0, sizeof(gone));
 
@@ -451,18 +489,6 @@ START_TEST(another_purge_can_run_in_the_pause_of_a_purge)
 }
 END_TEST
 
-static uint64_t newest_table(struct fixture *f)
-{
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(f->store->engine)->db);
-    uint64_t newest = 0;
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
-        uint64_t number = rocks_table_number(rocksdb_livefiles_name(files, i));
-        newest = MAX(number, newest);
-    }
-    rocksdb_livefiles_destroy(files);
-    return newest;
-}
-
 /* Returns the size of the tables with a number above `newest`. */
 static uint64_t bytes_of_tables_after(struct fixture *f, uint64_t newest)
 {
@@ -483,7 +509,7 @@ START_TEST(a_replaced_row_is_compacted_only_if_a_table_has_it)
     struct planted names;
     struct rng rng = rng_of(1);
     struct store_purge of_job = {0};
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     for (int m = 0; m < MESSAGES; m++)
         for (int i = 0; i < PAYLOAD_BYTES; i++)
             names.payloads[m][i] = (uint8_t)rng_between(&rng, 'a', 'z');
@@ -498,7 +524,7 @@ START_TEST(a_replaced_row_is_compacted_only_if_a_table_has_it)
     store_put_user_channel(f.batch, 4, TEXT("ann"), channel_of(2, "a"),
                            &(struct row_user_channel){.log_index = 1, .first_seq = 1});
     write_noise(&f, &rng, 1000);
-    bool is_cut_short; /* RocksDB 9 would compact a table of level 0 by itself, when any snapshot is released */
+    bool is_cut_short;
     assert_ok(store_compact(f.store, STORE_MESSAGES, &is_cut_short, &f.why));
     ck_assert_int_eq(count_left(&f, &names), _i != NAME_IN_MEMORY);
 
@@ -527,7 +553,7 @@ START_TEST(a_purge_rewrites_only_the_tables_with_garbage)
     struct planted gone;
     struct rng rng = rng_of(1);
     struct store_purge of_slots = {0};
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &gone, 3);
     write_noise(&f, &rng, STORE_KIB);
     bool is_cut_short;
@@ -554,7 +580,7 @@ START_TEST(a_table_with_unreadable_range_tombstones_is_not_taken_for_clean)
     struct store_purge of_room = {0};
     char path[700];
     const char *kept;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     store_remove_messages(f.batch, 3, channel_of(2, "a"), 1, MESSAGES);
     fixture_write(&f, true);
     assert_ok(store_flush(f.store, &f.why));
@@ -596,8 +622,7 @@ START_TEST(purges_beside_few_writes_rewrite_little)
     struct fixture f;
     struct planted gone[PURGES];
     struct rng rng = rng_of(1);
-    fixture_open(&f, ON_ROCKS);
-    struct rocks *rocks = rocks_of(f.store->engine);
+    struct rocks *rocks = open_without_compactions(&f);
     for (uint32_t i = 0; i < PURGES; i++)
         plant(&f, &gone[i], 3 * i);
     write_noise(&f, &rng, STORE_KIB);
@@ -607,7 +632,6 @@ START_TEST(purges_beside_few_writes_rewrite_little)
         write_noise(&f, &rng, 200);
         remove_all(&f, 3 * i);
         store_purge_add_messages(&of_room, 3 * i, channel_of(2, "a"), (struct range){1, MESSAGES});
-        /* An automatic compaction can hold old tables for a moment. */
         unit_wait_for(strcmp(purge(&f, &of_room), "nothing") == 0);
         ck_assert_int_eq(count_some_left(&f, &gone[i], 100), 0);
         if (i > 0)
@@ -624,16 +648,14 @@ END_TEST
 /* Moves the new rows into one table of the level below level 0. The size limit of that level decides which one it is. */
 static void flush_to_level(struct fixture *f, int level, const char *limit_bytes)
 {
-    /* When a compaction ends, RocksDB computes the levels from the options with which it began. The release of a
-     * snapshot starts one. */
-    unit_wait_for(is_idle(f));
-
     set_option(f, "max_bytes_for_level_base", limit_bytes);
     set_option(f, "target_file_size_base", "100000000");
     set_option(f, "max_compaction_bytes", "100000000");
     set_option(f, "level0_file_num_compaction_trigger", "1");
     assert_ok(store_flush(f->store, &f->why));
-    unit_wait_for(count_tables(f, 0) == 0);
+    set_option(f, "disable_auto_compactions", "false");
+    unit_wait_for(count_tables(f, 0) == 0 && is_idle(f));
+    set_option(f, "disable_auto_compactions", "true");
     set_option(f, "level0_file_num_compaction_trigger", "8");
     ck_assert_int_eq(count_tables(f, level), 1);
 }
@@ -645,12 +667,13 @@ START_TEST(an_automatic_compaction_does_not_carry_rows_away_from_a_purge)
     struct planted gone;
     struct rng rng = rng_of(1);
     struct store_purge of_room = {0};
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     write_noise(&f, &rng, 12 << 10);
     flush_to_level(&f, 6, "8000000");
     plant(&f, &gone, 3);
     write_noise(&f, &rng, 3 << 10);
     flush_to_level(&f, 5, "8000000");
+    set_option(&f, "disable_auto_compactions", "false");
     remove_all(&f, 3);
     store_purge_add_messages(&of_room, 3, channel_of(2, "a"), (struct range){1, MESSAGES});
     set_option(&f, "target_file_size_base", "1048576");
@@ -671,7 +694,7 @@ START_TEST(the_key_of_a_removed_row_does_not_stay_in_an_upper_level)
     struct rng rng = rng_of(1);
     struct store_purge of_names = {0};
     const struct row_user_channel row = {.log_index = 1, .first_seq = 1};
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     for (int i = 0; i < PAYLOAD_BYTES; i++)
         name.payloads[0][i] = (uint8_t)rng_next(&rng);
     write_noise(&f, &rng, 2000);
@@ -724,7 +747,7 @@ START_TEST(a_tombstone_without_its_row_is_purged)
     struct rng rng = rng_of(1);
     struct store_purge of_names = {0};
     const struct bytes name = TEXT("Zq7#xW2!pK");
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     write_noise(&f, &rng, 2000);
     store_put_user_channel(f.batch, 4, TEXT("bob"), channel_of(2, "a"),
                            &(struct row_user_channel){.log_index = 1, .first_seq = 1});
@@ -749,11 +772,11 @@ START_TEST(a_running_compaction_does_not_keep_rows_for_a_released_snapshot)
     struct planted gone;
     struct rng rng = rng_of(1);
     struct store_purge of_room = {0};
-    fixture_open(&f, ON_ROCKS);
-    struct rocks *rocks = rocks_of(f.store->engine);
+    struct rocks *rocks = open_without_compactions(&f);
     plant(&f, &gone, 15);
     write_noise(&f, &rng, 2);
     flush_to_level(&f, 6, "256000000");
+    set_option(&f, "disable_auto_compactions", "false");
     set_option(&f, "target_file_size_base", "1000000");
     write_noise(&f, &rng, 24 << 10);
     struct store_snapshot *snapshot = store_snapshot_new(f.store);
@@ -786,7 +809,7 @@ START_TEST(the_key_of_a_range_delete_is_not_moved_to_the_last_level)
     char text[64];
     struct row_message row = message_of(1, text);
     row.body.payload = bytes_of(payload, sizeof(payload));
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     for (int i = 0; i < PAYLOAD_BYTES; i++)
         name.payloads[0][i] = (uint8_t)(rng_next(&rng) | 1);
     const struct channel room = {4, bytes_of(name.payloads[0], PAYLOAD_BYTES)};
@@ -821,9 +844,8 @@ START_TEST(a_later_range_delete_does_not_keep_a_removed_key)
     struct rng rng = rng_of(1);
     struct store_purge of_slot = {0};
     bool is_cut_short;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     set_option(&f, "target_file_size_base", "16000");
-    set_option(&f, "disable_auto_compactions", "true"); /* or one of them may do the work of the purge */
     for (int i = 0; i < PAYLOAD_BYTES; i++)
         name.payloads[0][i] = (uint8_t)(rng_next(&rng) | 1);
     const struct channel room = {2, bytes_of(name.payloads[0], PAYLOAD_BYTES)};
@@ -869,9 +891,8 @@ START_TEST(a_later_range_delete_does_not_keep_a_removed_user)
     const struct bytes name = TEXT("Zq7#xW2!pK");
     char id[8];
     bool is_cut_short;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     set_option(&f, "target_file_size_base", "16000");
-    set_option(&f, "disable_auto_compactions", "true"); /* or one of them may do the work of the purge */
     for (unsigned i = 1; i <= ROWS; i++) {
         snprintf(id, sizeof(id), "%04u", i);
         store_put_user_channel(f.batch, 3, name, channel_of(2, id),
@@ -910,7 +931,7 @@ START_TEST(later_removals_of_ttls_do_not_prolong_a_purge)
     bool is_cut_short;
     struct row_message row = message_of(1, text);
     row.body.expire_s = 60;
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     store_purge_add_slot(&of_slot, 3);
     for (int round = 0; round < 10 && strcmp(kept, "nothing") != 0; round++) {
         struct store_snapshot *reader = store_snapshot_new(f.store);
@@ -940,7 +961,7 @@ START_TEST(later_writes_to_the_same_keys_neither_hide_garbage_nor_block_a_purge)
     struct store_purge of_room = {0};
     struct store_snapshot *later[20];
     const struct channel room = channel_of(2, "a");
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     plant(&f, &gone, 3);
     assert_ok(store_flush(f.store, &f.why));
     struct store_snapshot *older = store_snapshot_new(f.store);
@@ -971,6 +992,7 @@ Suite *suite_purge(void)
     tcase_add_loop_test(tests, purged_messages_are_in_no_file, 0, 2);
     tcase_add_test(tests, range_tombstones_have_a_budget);
     tcase_add_loop_test(tests, removed_delete_records_are_in_no_file, 0, 2);
+    tcase_add_test(tests, a_purge_searches_again_after_a_compaction);
     tcase_add_test(tests, several_ranges_are_purged_from_a_common_table);
     tcase_add_test(tests, a_table_around_the_slot_does_not_block_a_purge);
     tcase_add_test(tests, a_snapshot_keeps_removed_messages);

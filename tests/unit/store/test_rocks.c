@@ -8,7 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "fixture.h"
+#include "planted.h"
 #include "store/internal.h"
 #include "store/rocks.h"
 #include "sys/clock.h"
@@ -534,38 +534,76 @@ static void block_manifest_switch(const struct fixture *f, bool is_blocked)
     }
 }
 
-static void disable_compactions(struct rocks *rocks, enum rocks_column_family cf, const char *value)
+/* Lets RocksDB delete the files that it takes for obsolete, as it does after a compaction that has failed. Version 9
+ * has no parameter `force`. */
+static void delete_obsolete_files(struct rocks *rocks)
 {
-    const char *const name = "disable_auto_compactions";
-    mutex_lock(&rocks->space.options_lock);
-    ck_assert(rocks_set_options(rocks, cf, 1, &name, &value));
-    mutex_unlock(&rocks->space.options_lock);
+    typedef void with_force(rocksdb_t * db, unsigned char force, char **error);
+    typedef void without_force(rocksdb_t * db, char **error);
+    void (*const enable)(void) = (void (*)(void))rocksdb_enable_file_deletions;
+    char *error = NULL;
+    rocksdb_disable_file_deletions(rocks->db, &error);
+    if (_Generic(&rocksdb_enable_file_deletions, with_force *: true, without_force *: false))
+        ((with_force *)enable)(rocks->db, /* force */ 0, &error);
+    else
+        ((without_force *)enable)(rocks->db, &error);
+    ck_assert_pstr_eq(error, NULL);
 }
 
-/* Opens a store in which a compaction is due, but compactions are disabled. That compaction takes a while. But it can
- * still end before a test has seen it, so such a test runs several times. */
-static struct rocks *open_before_compaction(struct fixture *f)
+/* As in a start that runs out of file descriptors: the switch to a new MANIFEST fails. */
+START_TEST(a_failed_change_of_options_keeps_the_manifest)
 {
-    enum { TABLES = 8, MESSAGES = 50000 };
-    fixture_open(f, ON_ROCKS);
-    struct rocks *rocks = rocks_of(f->store->engine);
-    for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
-        disable_compactions(rocks, cf, "true");
-    for (int i = 0; i < TABLES; i++) {
-        put_messages(f, 1, channel_of(2, "room"), 1, MESSAGES);
-        assert_ok(store_flush(f->store, &f->why));
-    }
-    return rocks;
+    struct fixture f;
+    struct rocks *rocks = open_without_compactions(&f);
+    put_messages(&f, 1, channel_of(2, "room"), 1, 3);
+    assert_ok(store_flush(f.store, &f.why));
+
+    block_manifest_switch(&f, true);
+    set_option(&f, "disable_auto_compactions", "false");
+    assert_err(store_poll(f.store, &f.why), ERR_DISK_FAILED);
+    ck_assert_msg(strstr(f.why.text, ".dbtmp") != NULL, "%s", f.why.text);
+    delete_obsolete_files(rocks);
+    bool deletes_files = rocks_property(rocks, "rocksdb.is-file-deletions-enabled") == 1;
+    fixture_close(&f);
+
+    block_manifest_switch(&f, false);
+    ck_assert_msg(fixture_try(&f) == OK, "%s", f.why.text);
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, channel_of(2, "room"), 1, 9, false)), "1,2,3");
+    ck_assert(!deletes_files);
+    fixture_done(&f);
+}
+END_TEST
+
+/* A compaction filter that keeps every row, and stops its compaction while is_gate_closed is set. */
+static rocksdb_compactionfilter_t *gate;
+static atomic_bool is_gate_closed, has_reached_gate;
+
+static unsigned char wait_at_gate(void *arg, int level, const char *key, size_t key_len, const char *value,
+                                  size_t value_len, char **ret_value, size_t *ret_len, unsigned char *ret_is_changed)
+{
+    (void)arg, (void)level, (void)key, (void)key_len, (void)value, (void)value_len, (void)ret_value, (void)ret_len;
+    has_reached_gate = true;
+    while (is_gate_closed)
+        usleep(1000);
+    *ret_is_changed = false;
+    return false;
 }
 
-static bool is_compacting(struct rocks *rocks)
+static const char *name_of_gate(void *arg)
 {
-    return rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
+    (void)arg;
+    return "gate";
 }
 
-static uint64_t table_bytes(struct rocks *rocks)
+/* The linker sends calls of this function here. The store calls it for the options of each column family. */
+__typeof__(rocksdb_options_set_disable_auto_compactions) __real_rocksdb_options_set_disable_auto_compactions,
+    __wrap_rocksdb_options_set_disable_auto_compactions;
+
+void __wrap_rocksdb_options_set_disable_auto_compactions(rocksdb_options_t *options, int disables)
 {
-    return rocks_property(rocks, "rocksdb.live-sst-files-size");
+    __real_rocksdb_options_set_disable_auto_compactions(options, disables);
+    if (gate != NULL)
+        rocksdb_options_set_compaction_filter(options, gate);
 }
 
 /* The rows fit on the disk, and so does the compaction, but not both. */
@@ -573,39 +611,28 @@ START_TEST(rows_leave_the_space_of_a_running_compaction)
 {
     enum { RESERVE_BYTES = 8 << 20, ROWS_BYTES = 100 << 20, SPARE_BYTES = 64 << 10 };
     struct fixture f;
-    struct rocks *rocks = open_before_compaction(&f);
-    uint64_t bytes_before = table_bytes(rocks);
+    gate = rocksdb_compactionfilter_create(/* arg */ NULL, /* destructor */ free, wait_at_gate, name_of_gate);
+    struct rocks *rocks = open_without_compactions(&f);
+    for (int i = 0; i < 2; i++) { /* a single table would only be moved */
+        put_messages(&f, 1, channel_of(2, "room"), 1, 5000);
+        assert_ok(store_flush(f.store, &f.why));
+    }
     fixture_free_bytes = RESERVE_BYTES + rocks_flush_bytes(rocks) + 2 * ROWS_BYTES + SPARE_BYTES;
     ck_assert(store_has_space(f.store, ROWS_BYTES));
 
-    disable_compactions(rocks, ROCKS_DEFAULT, "false");
-    unit_wait_for(is_compacting(rocks) || table_bytes(rocks) < bytes_before);
-    ck_assert(!store_has_space(f.store, ROWS_BYTES) || table_bytes(rocks) < bytes_before /* it has ended */);
+    is_gate_closed = true;
+    set_option(&f, "level0_file_num_compaction_trigger", "2");
+    set_option(&f, "disable_auto_compactions", "false");
+    unit_wait_for(has_reached_gate);
+    bool has_space = store_has_space(f.store, ROWS_BYTES);
+    is_gate_closed = false;
+    ck_assert(!has_space);
 
+    unit_wait_for(store_has_space(f.store, ROWS_BYTES)); /* the compaction has ended */
     fixture_free_bytes = 0;
     fixture_done(&f);
-}
-END_TEST
-
-/* As in a start that runs out of file descriptors: the change of options fails, but starts a compaction. The close
- * aborts that compaction, which then removes obsolete files. RocksDB 9.11 starts none, so the wait may end in vain. */
-START_TEST(a_failed_change_of_options_keeps_the_manifest)
-{
-    enum { COMPACTION_WAIT_MS = 3000 };
-    struct fixture f;
-    struct rocks *rocks = open_before_compaction(&f);
-
-    block_manifest_switch(&f, true);
-    disable_compactions(rocks, ROCKS_DEFAULT, "false");
-    assert_err(store_poll(f.store, &f.why), ERR_DISK_FAILED);
-    ck_assert_msg(strstr(f.why.text, ".dbtmp") != NULL, "%s", f.why.text);
-    for (int ms = 0; ms < COMPACTION_WAIT_MS && !is_compacting(rocks) && rocks_background_errors(rocks) == 0; ms++)
-        usleep(1000);
-    fixture_close(&f);
-
-    block_manifest_switch(&f, false);
-    ck_assert_msg(fixture_try(&f) == OK, "%s", f.why.text);
-    fixture_done(&f);
+    rocksdb_compactionfilter_destroy(gate);
+    gate = NULL;
 }
 END_TEST
 
@@ -616,12 +643,8 @@ Suite *suite_rocks(void)
                    the_store_reports_metrics, indexes_and_filters_are_inside_the_cache, foreign_database_is_refused,
                    an_interrupted_restore_cannot_be_opened, a_thread_that_must_not_wait_reads_only_what_is_in_memory,
                    a_sleep_between_reads_is_no_slow_disk, files_are_avoided_only_while_slow_reads_take_much_of_the_time,
-                   a_thread_that_must_not_wait_reads_no_index);
-    TCase *loops = tcase_create("rocks, loops");
-    tcase_set_timeout(loops, 300);
-    tcase_add_loop_test(loops, rows_leave_the_space_of_a_running_compaction, 0, 3);
-    tcase_add_loop_test(loops, a_failed_change_of_options_keeps_the_manifest, 0, 3);
-    suite_add_tcase(suite, loops);
+                   a_thread_that_must_not_wait_reads_no_index, a_failed_change_of_options_keeps_the_manifest,
+                   rows_leave_the_space_of_a_running_compaction);
     TCase *forking = tcase_create("rocks, forking");
     tcase_set_timeout(forking, 60);
     tcase_add_loop_test(forking, killed_writer_loses_nothing_acknowledged, 0, 5);

@@ -29,6 +29,7 @@ static const char *const complaints[FLAWS] = {[NO_COUNTERS] = "performance count
 
 static _Atomic enum flaw flaw = NO_FLAW;
 atomic_uint manual_compactions;
+atomic_bool skips_next_compaction;
 
 #define WRAPPED(name) __typeof__(name) __real_##name, __wrap_##name
 WRAPPED(rocksdb_perfcontext_metric);
@@ -61,7 +62,7 @@ void __wrap_rocksdb_compact_range_cf_opt(rocksdb_t *db, rocksdb_column_family_ha
                                          const char *end, size_t end_len)
 {
     atomic_fetch_add(&manual_compactions, 1);
-    if (flaw != NO_COMPACTIONS)
+    if (flaw != NO_COMPACTIONS && !atomic_exchange(&skips_next_compaction, false))
         __real_rocksdb_compact_range_cf_opt(db, handle, options, start, start_len, end, end_len);
 }
 

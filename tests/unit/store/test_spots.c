@@ -41,7 +41,7 @@ static void put_random_message(struct fixture *f, struct rng *rng, uint32_t room
 /* Opens a store whose last level has so many rooms, each with about 64 KiB of messages. */
 static void open_with_rooms(struct fixture *f, struct rng *rng, uint32_t rooms_count)
 {
-    fixture_open(f, ON_ROCKS);
+    open_without_compactions(f);
     assert_ok(rocks_test_purge(rocks_of(f->store->engine), &f->why)); /* so that its compactions are not counted */
     for (uint32_t room = 0; room < rooms_count; room++)
         for (uint64_t seq = 1; seq <= 64; seq++)
@@ -67,8 +67,7 @@ START_TEST(a_spot_is_in_no_file)
     struct planted planted;
     struct store_purge purge = {0};
     const struct channel room = channel_of(2, "a");
-    fixture_open(&f, ON_ROCKS);
-    set_option(&f, "disable_auto_compactions", "true"); /* or one of them may do the work of the purge */
+    open_without_compactions(&f);
     plant(&f, &planted, SLOT);
     assert_ok(store_compact(f.store, STORE_MESSAGES, &(bool){false}, &f.why));
     ck_assert_int_eq(count_some_left(&f, &planted, MESSAGES), 1);
@@ -96,7 +95,6 @@ START_TEST(a_tombstone_stays_after_its_spot_but_not_after_its_slot)
     for (int i = 0; i < PAYLOAD_BYTES; i++)
         name.payloads[0][i] = (uint8_t)(rng_next(&rng) | 1);
     const struct channel room = {2, bytes_of(name.payloads[0], PAYLOAD_BYTES)};
-    set_option(&f, "disable_auto_compactions", "true");
     put_messages(&f, SLOT, room, 1, 2);
     store_remove_messages(f.batch, SLOT, room, 1, 2);
     fixture_write(&f, false);
@@ -122,7 +120,6 @@ START_TEST(spots_in_every_table_share_their_compactions)
     struct rng rng = rng_of(1);
     struct store_purge purge = {0};
     open_with_rooms(&f, &rng, ROOMS);
-    set_option(&f, "disable_auto_compactions", "true");
     for (uint32_t room = 0; room < ROOMS; room++) {
         remove_as_spot(&f, room, 1, &purge);
         put_random_message(&f, &rng, room, 65);
@@ -160,6 +157,13 @@ START_TEST(purges_of_spots_leave_few_slivers)
 }
 END_TEST
 
+static bool has_ended_without_waiting_for_a_snapshot(struct fixture *f, struct store_purge *purge)
+{
+    const char *kept = try_purge(f, purge);
+    ck_assert_str_ne(kept, "snapshot");
+    return strcmp(kept, "nothing") == 0;
+}
+
 /* The search of so many spots takes two steps. _i: whether the purge keeps its snapshot. */
 START_TEST(a_purge_that_keeps_its_snapshot_waits_for_no_later_one)
 {
@@ -168,8 +172,7 @@ START_TEST(a_purge_that_keeps_its_snapshot_waits_for_no_later_one)
     struct planted planted;
     struct store_purge purge = {.takes_steps = true, .keeps_snapshot = _i == 1};
     const struct channel room = channel_of(2, "a");
-    fixture_open(&f, ON_ROCKS);
-    set_option(&f, "disable_auto_compactions", "true");
+    open_without_compactions(&f);
     plant(&f, &planted, SLOT);
     assert_ok(store_flush(f.store, &f.why));
     store_remove_messages(f.batch, SLOT, room, 1, 1);
@@ -184,7 +187,7 @@ START_TEST(a_purge_that_keeps_its_snapshot_waits_for_no_later_one)
     store_remove_messages(f.batch, SLOT, room, 2, 2);
     fixture_write(&f, false);
     if (purge.keeps_snapshot) {
-        unit_wait_for(strcmp(try_purge(&f, &purge), "nothing") == 0);
+        unit_wait_for(has_ended_without_waiting_for_a_snapshot(&f, &purge));
         ck_assert_int_eq(count_some_left(&f, &planted, MESSAGES), 0);
     } else {
         ck_assert_str_eq(try_purge(&f, &purge), "snapshot");
@@ -202,7 +205,7 @@ START_TEST(only_spots_within_another_range_are_left_to_it)
     struct store_purge purge = {0};
     const struct channel room = channel_of(2, "a");
     const struct range spots[] = {{1, 1}, {9, 10}, {12, 12}, {20, 20}, {30, 31}, {40, 40}};
-    fixture_open(&f, ON_ROCKS);
+    open_without_compactions(&f);
     for (size_t i = 0; i < ARRAY_LEN(spots); i++)
         store_purge_add_spot(&purge, SLOT, room, spots[i]);
     store_purge_add_messages(&purge, SLOT, room, (struct range){10, 30});

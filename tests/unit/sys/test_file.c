@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -284,10 +285,43 @@ START_TEST(disk_space_is_reported_and_reserved)
 }
 END_TEST
 
+/* The linker sends calls of statvfs here. */
+__typeof__(statvfs) __real_statvfs, __wrap_statvfs;
+static const struct statvfs *fake_status; /* NULL: none */
+
+int __wrap_statvfs(const char *path, struct statvfs *ret)
+{
+    if (fake_status == NULL)
+        return __real_statvfs(path, ret);
+    *ret = *fake_status;
+    return 0;
+}
+
+/* Returns the free bytes of a disk with 500 unused ones. */
+static uint64_t free_bytes_with(fsfilcnt_t inodes, fsfilcnt_t free_inodes)
+{
+    struct file_disk disk;
+    const struct statvfs status = {
+        .f_frsize = 1, .f_blocks = 1000, .f_bavail = 500, .f_files = inodes, .f_favail = free_inodes};
+    fake_status = &status;
+    ck_assert_int_eq(file_disk_of("/", &disk, NULL), OK);
+    fake_status = NULL;
+    return disk.free_bytes;
+}
+
+START_TEST(a_disk_without_free_inodes_is_full)
+{
+    ck_assert_uint_eq(free_bytes_with(100, FILE_FREE_INODES), 500);
+    ck_assert_uint_eq(free_bytes_with(100, FILE_FREE_INODES - 1), 0);
+    ck_assert_uint_eq(free_bytes_with(0, 0), 500); /* a file system without a limit of inodes */
+}
+END_TEST
+
 Suite *suite_file(void)
 {
     return UNIT_SUITE("file", 60, write_and_read, errors_have_codes_and_texts, only_regular_files_are_read,
                       failed_replacement_keeps_the_old_file, commit_without_descriptors_keeps_the_old_file,
                       owner_mode_and_link_are_kept, directories_are_created_listed_and_removed,
-                      read_and_write_at_offsets, disk_space_is_reported_and_reserved);
+                      read_and_write_at_offsets, disk_space_is_reported_and_reserved,
+                      a_disk_without_free_inodes_is_full);
 }
