@@ -16,7 +16,7 @@ from .programs import BUILD, LETHED, NEXT, die_with_parent, free_port, run
 from .request import Connection
 
 __all__ = ["BUILD", "LETHED", "NEXT", "Daemon", "Failure", "Node", "Skip", "failpoints", "free_port"]
-FAILPOINTS = os.environ.get("LETHED_FAILPOINTS", os.path.join(BUILD + "-failpoints", "bin", "lethed"))
+FAILPOINTS = os.path.join(BUILD + "-failpoints", "bin", "lethed")
 # Tests with faults wait less for a reply, and use small disks.
 FOR_FAULTS = {"http": {"request_timeout": "5s"}, "storage": {"soft_free_bytes": "1MiB", "ballast_bytes": "4MiB"}}
 SERVES = "/readyz?exclude=replicas,degraded"  # also while the node catches up, or is not trusted after a fault

@@ -6,7 +6,7 @@ import subprocess
 from .daemon import BUILD, Failure, Skip
 from .history import slot_of
 
-EDIT_ROWS = os.environ.get("EDIT_ROWS", os.path.join(BUILD, "tools", "edit-rows"))
+EDIT_ROWS = os.path.join(BUILD, "tools", "edit-rows")
 
 
 def edit(node, slot_count, what, family, channel, number, copy_to=None):

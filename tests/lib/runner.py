@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Selects, runs, times and counts the tests of a suite. scripts/run-tests and scripts/mutants read the output."""
+"""Selects, runs, times and counts the tests of a suite. scripts/run-tests reads the output."""
 import collections
 import contextlib
 import os
