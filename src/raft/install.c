@@ -129,6 +129,22 @@ static uint64_t match_without(const void *arg, node_id voter)
     return voter == excluded->peer ? 0 : replicate_match(excluded->raft, voter);
 }
 
+/* Callback for quorum_index, whose result is then 0 if every quorum includes the peer. */
+static uint64_t is_other_voter(const void *arg, node_id voter)
+{
+    const struct excluded_peer *excluded = arg;
+    return voter != excluded->peer;
+}
+
+/* Whether the group can wait for a quarantined peer for ever. Such a peer applies nothing, so it accepts only a limited
+ * number of entries. If every quorum includes it, the driver should take its vote away before the repair. But that
+ * needs a change of the configuration, and none can begin until the peer has accepted the entries that are pending. */
+static bool is_blocked_by(const struct raft *raft, const struct progress *p)
+{
+    const struct excluded_peer excluded = {raft, p->peer};
+    return p->damaged && !member_can_change(raft) && quorum_index(member_config(raft), is_other_voter, &excluded) == 0;
+}
+
 enum err raft_order_install(struct raft *raft, node_id peer)
 {
     if (raft->role != RAFT_LEADER)
@@ -141,7 +157,8 @@ enum err raft_order_install(struct raft *raft, node_id peer)
      * entries, or the group could stop permanently. */
     struct excluded_peer excluded = {raft, peer};
     raft_index others_index = quorum_index(member_config(raft), match_without, &excluded);
-    if (others_index == 0 || others_index < raft->commit) /* 0: there is no majority without the peer */
+    bool is_needed = others_index == 0 || others_index < raft->commit; /* 0: there is no majority without the peer */
+    if (is_needed && !is_blocked_by(raft, p))
         return ERR_BUSY;
 
     replicate_need_install(raft, p, /* must_be_full */ true);

@@ -224,6 +224,7 @@ void member_rebuild_peers(struct raft *raft); /* updates the peers after a chang
 /* On a leader, after the current configuration is committed: proposes the end of a joint configuration, or hands
  * over the leadership if this node is no longer a voter. */
 void member_after_commit(struct raft *raft);
+bool member_can_change(const struct raft *raft); /* whether the leader may begin a change of the configuration */
 struct progress *member_peer(const struct raft *raft, node_id id); /* NULL: none */
 
 /* ---- read.c ------------------------------------------------------------------------------------- */

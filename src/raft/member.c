@@ -299,6 +299,13 @@ static bool is_change_pending(const struct raft *raft)
     return member_config_pos(raft).index > raft->commit || member_is_joint(member_config(raft));
 }
 
+/* Only one change runs at a time. Until this leader has committed an entry of its term, a change that an earlier leader
+ * began may still take effect (R15). */
+bool member_can_change(const struct raft *raft)
+{
+    return !is_change_pending(raft) && replicate_has_own_term_commit(raft);
+}
+
 static bool has_same_members(const struct raft_config *a, const struct raft_config *b)
 {
     return count_changed_voters(a, b) == 0 && a->learners_count == b->learners_count &&
@@ -313,10 +320,7 @@ enum err raft_change_config(struct raft *raft, const struct raft_config *target)
         return ERR_BAD_PARAMETER;
     if (raft->transfer_to != 0)
         return ERR_TRANSFERRING;
-
-    /* Only one change runs at a time. Until this leader has committed an entry of its term, a change that an earlier
-     * leader began may still take effect (R15). */
-    if (is_change_pending(raft) || !replicate_has_own_term_commit(raft))
+    if (!member_can_change(raft))
         return ERR_CONFIG_PENDING;
     if (has_same_members(member_config(raft), target))
         return ERR_IGNORED;

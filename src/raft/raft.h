@@ -244,7 +244,7 @@ enum err raft_change_config(struct raft *raft, const struct raft_config *target)
  * - ERR_NOT_LEADER.
  * - ERR_IGNORED: the peer is not a member, or its install is already running.
  * - ERR_BUSY: without the peer, no majority of the voters has all committed entries. This is always so if the peer is
- *   one of two voters. In that case, make it a learner first. */
+ *   one of two voters. In that case, make it a learner first, unless it is quarantined and no change can begin. */
 enum err raft_order_install(struct raft *raft, node_id peer);
 void raft_persisted(struct raft *raft, uint64_t seq); /* all tickets up to seq are durable */
 /* Reports that the entries up to index are applied. Ignored during an install, which replaces the state. */
