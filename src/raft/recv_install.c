@@ -172,6 +172,7 @@ static void finish_install(struct raft *raft)
     struct raft_pos last = raft_log_last(&raft->log);
     if (raft->suspect && raft_pos_is_before(target, last) && raft_pos_is_before(raft->promised, last))
         raft->promised = last;
+    raft->hard_dirty |= raft->suspect; /* so its amnesia also lasts until the end of the install is durable */
 
     raft_log_install(&raft->log, target);
     member_install(raft, &raft->install);

@@ -228,5 +228,9 @@ void state_try_end_amnesia(struct raft *raft)
     if (raft->log.durable < raft->promised.index || raft->verified < raft->promised.index)
         return;
 
+    /* The term and the vote must be durable again too, or a restart would bring the amnesia back. */
+    if (raft->hard_dirty || raft->hard_state_seq > raft->durable_seq)
+        return;
+
     raft->amnesia = false;
 }

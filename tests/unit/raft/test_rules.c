@@ -602,6 +602,50 @@ START_TEST(amnesia_lasts_until_the_entries_that_an_install_has_dropped_are_back)
 }
 END_TEST
 
+START_TEST(amnesia_lasts_until_a_lost_vote_is_durable_again)
+{
+    struct raft_boot boot = plain_boot();
+    boot.promised_term = TERM;
+    boot.promised_vote = PEER;
+    start_from(boot);
+
+    struct raft_packet append = append_after(TERM, LAST);
+    append.term = TERM;
+    append.commit = LAST;
+    ask(append);
+    ck_assert(status().amnesia); /* as it would be after a restart */
+
+    finish_write();
+    ck_assert(!status().amnesia);
+    raft_free(raft);
+}
+END_TEST
+
+START_TEST(amnesia_lasts_until_the_repair_of_a_damaged_log_is_durable)
+{
+    struct raft_boot boot = plain_boot();
+    boot.suspect_log = true;
+    start_from(boot);
+
+    /* The log has the target, so the install keeps it, and all its entries are durable already. */
+    struct raft_packet offer = offer_of(TERM, LAST);
+    offer.term = TERM;
+    ask(offer);
+    finish_write();
+    raft_install_received(raft, SESSION, /* ok */ true);
+    take(RAFT_INSTALL_REPLY);
+
+    struct raft_packet append = append_after(TERM, LAST);
+    append.term = TERM;
+    ck_assert_int_eq(receive(append), OK);
+    ck_assert(status().amnesia); /* as it would be after a restart */
+
+    finish_write();
+    ck_assert(!status().amnesia);
+    raft_free(raft);
+}
+END_TEST
+
 START_TEST(a_removed_replica_does_not_go_back)
 {
     /* A removed replica has no rows, and the marker of an install that never ends. */
@@ -731,6 +775,7 @@ Suite *suite_rules(void)
         amnesia_ends_when_the_lost_entries_are_durable, a_leader_that_knows_of_a_smaller_loss_does_not_shorten_amnesia,
         a_damaged_log_refuses_appends_and_deltas, a_full_install_repairs_a_damaged_log_once,
         a_damaged_log_may_lose_applied_entries, amnesia_lasts_until_the_entries_that_an_install_has_dropped_are_back,
+        amnesia_lasts_until_a_lost_vote_is_durable_again, amnesia_lasts_until_the_repair_of_a_damaged_log_is_durable,
         a_removed_replica_does_not_go_back, a_voter_does_not_go_back_with_a_second_install,
         during_an_install_a_node_votes_but_does_not_apply_campaign_or_read, an_install_continues_after_a_restart,
         an_idle_group_needs_little_memory);
