@@ -181,9 +181,11 @@ static bool keep_majority(const struct machine *machine, uint32_t slots)
 void machine_tear_promise(struct machine *machine)
 {
     bool was_damaged = machine->history->was_damaged;
-    if (was_damaged && !keep_majority(machine, UINT32_MAX))
+    if (was_damaged && !(keep_majority(machine, UINT32_MAX) && world_may_forget(machine->world, machine->id)))
         return;
     memdisk_tear_promise(machine->disk);
+    if (was_damaged)
+        machine->world->sim->wiped_us = machine->world->now_us;
     for (slot_id slot = 0; slot < machine->world->slots; slot++)
         machine->history->slots[slot].amnesia |= was_damaged;
 }
