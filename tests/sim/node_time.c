@@ -110,7 +110,11 @@ enum step wait_time(struct world *world)
         world_heal_clocks(world, NULL); /* members can still leave */
         for (node_id id = 1; id <= world->nodes; id++) {
             struct machine *machine = &world->machines[id];
-            if (!world_is_member(world, id) || !machine_is_live(machine) || node_history(machine->node) == 0)
+            if (!world_is_member(world, id))
+                continue;
+            if (!machine_is_live(machine)) /* its next start may raise an alarm */
+                waiting = id;
+            if (!machine_is_live(machine) || node_history(machine->node) == 0)
                 continue;
             bool is_confirmed = !has_alarm(machine, NODE_ALARM_CLOCK_UNCONFIRMED);
             if (is_confirmed && !has_cleared && second >= AGREE_SECONDS / 2)

@@ -369,11 +369,6 @@ static void use_step_result(struct group *group)
     const struct msg_expired *found = &expiry->found;
     uint64_t cluster_ms = expiry->cluster_ms;
 
-    /* The step has read the slot's retention rules. Those of slot 0 are the original, so pass them to rule_copies.c,
-     * which keeps the copies in the other slots up to date. */
-    if (group->slot == 0)
-        rule_copies_set(node, &found->rules);
-
     /* Propose to remove the rows that deleted messages have left in the ttl index. */
     bool are_drops_proposed = true;
     if (found->drops.count > 0)

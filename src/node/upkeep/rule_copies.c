@@ -2,11 +2,13 @@
 /* Copies the retention rules and legal holds from slot 0, which has the authoritative version, to all other slots.
  * The request that changes the rules also sends copies, but it can fail or end before it has reached every slot. So
  * the leader of slot 0 keeps sending copies until every slot has applied one. A slot ignores a copy that is not
- * newer than its own. */
+ * newer than its own. The copies do not wait for a trusted time, as expiry does: a legal hold also stops the deletes
+ * of clients. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
 #include "node/calls/calls.h"
+#include "node/health/fail.h"
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
@@ -28,6 +30,9 @@ struct rule_copies {
     struct copy *slots;   /* owned */
     slot_id next_slot;    /* the slot that is considered next */
     uint32_t open_count;  /* number of calls that have not ended */
+
+    raft_index read_index; /* what slot 0 had applied when its rules were last read */
+    struct reads_gate gate;
 };
 
 struct copy_call {
@@ -36,17 +41,49 @@ struct copy_call {
     uint64_t revision;
 };
 
-/* Sets the rules that all slots must have, unless this revision is known already. expiry.c calls it with the rules
- * that it has read from slot 0. */
-void rule_copies_set(struct node *node, const struct retention_rules *rules)
+/* Sets the rules that all slots must have, unless this revision is known already. */
+static void set_rules(struct rule_copies *copies, const struct retention_rules *rules)
 {
-    struct rule_copies *copies = node->upkeep->rule_copies;
     if (rules->revision <= copies->revision)
         return;
 
     blob_unref(copies->command);
     copies->command = command_encode(&(struct command){.kind = COMMAND_RULES, .rules = {*rules, .is_copy = true}});
     copies->revision = copies->slots[0].revision = rules->revision;
+}
+
+static void prefetch_rules(struct node *node, slot_id slot, uint64_t unused)
+{
+    (void)unused;
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = msg_get_rules(node->msg, slot, /* query */ NULL, &arena, &(struct msg_rules){0}, /* why */ NULL);
+    (void)err; /* read_rules repeats the read, and reports the error */
+    arena_done(&arena);
+}
+
+/* Reads the rules of slot 0, if it has applied entries since the last read. */
+static void read_rules(struct node *node, struct rule_copies *copies)
+{
+    struct group *group = &node->groups[0];
+    if (group->applied == copies->read_index || !replica_may(group, REPLICA_READ) ||
+        !reads_are_ready(&copies->gate, group, prefetch_rules, /* arg */ 0))
+        return;
+
+    struct arena arena;
+    struct msg_rules found;
+    struct why why = {0};
+    arena_init(&arena);
+    enum err err = msg_get_rules(node->msg, group->slot, /* query */ NULL, &arena, &found, &why);
+    if (err == OK) {
+        set_rules(copies, &found.rules);
+        copies->read_index = group->applied;
+    } else if (err == ERR_CORRUPT) {
+        damage_found(node, group->slot);
+    } else {
+        node_fail(node, err, why.text);
+    }
+    arena_done(&arena);
 }
 
 /* Records the outcome of a call, and frees it. If the copy was not applied, rule_copies_each_second sends it again. */
@@ -93,6 +130,8 @@ void rule_copies_each_second(struct node *node)
 {
     struct rule_copies *copies = node->upkeep->rule_copies;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
+    if (is_leader && node->groups_count > 1)
+        read_rules(node, copies);
 
     for (uint32_t i = 0; i < node->groups_count; i++) {
         bool is_owed = is_leader && copies->slots[i].revision < copies->revision;

@@ -82,8 +82,7 @@ void expiry_each_second(struct node *node);
 void expiry_offer(const struct group *group, struct node_metrics *ret);
 
 struct rule_copies *rule_copies_new(uint32_t slots);
-void rule_copies_free(struct rule_copies *copies);                            /* no call may be open */
-void rule_copies_set(struct node *node, const struct retention_rules *rules); /* as read from slot 0 */
+void rule_copies_free(struct rule_copies *copies); /* no call may be open */
 void rule_copies_each_second(struct node *node);
 void rule_copies_offer(const struct node *node, struct node_metrics *ret);
 
