@@ -111,7 +111,7 @@ static void begin_sickness(struct world *world, struct sickness *sickness)
     }
 }
 
-/* A sick node that gets only installs does not sync its log, so it can lose its verdict. But it is behind then. */
+/* Whether the node is not ready: it asks to be avoided, or it is sick and behind. */
 static bool is_left_out(const struct sickness *sickness, const struct machine *machine)
 {
     struct node_cluster cluster;

@@ -136,14 +136,16 @@ static struct frame_delay window_bounds(const struct samples *window)
     return (struct frame_delay){window_rank(window, WINDOW, AT_LEAST_RANK), window_rank(window, WINDOW, AT_MOST_RANK)};
 }
 
-/* While the disk is loaded, a sample can keep the verdict in force, but not make it worse. */
-static void end_second(const struct health *health, struct disk_delays *delays)
+/* While the disk is loaded, a sample can keep the verdict in force, but not make it worse. With repeats_latest, so can
+ * the last sample in a second without a new one. */
+static void end_second(const struct health *health, struct disk_delays *delays, bool repeats_latest)
 {
     if (delays->count > 0)
         delays->latest_ms = clamp_delay(delays->total_us / delays->count / 1000);
     uint16_t ms = delays->count > 0 ? delays->latest_ms : 0;
+    uint16_t keeping_ms = (uint16_t)MIN(repeats_latest ? delays->latest_ms : ms, health->verdict.own_ms);
     window_add(&delays->window, ms);
-    window_add(&delays->unloaded, health->disk_load_s > 0 ? (uint16_t)MIN(ms, health->verdict.own_ms) : ms);
+    window_add(&delays->unloaded, health->disk_load_s > 0 || delays->count == 0 ? keeping_ms : ms);
     delays->idle_s = delays->count > 0 ? 0 : delays->idle_s + 1;
     delays->total_us = delays->count = 0;
 }
@@ -591,8 +593,11 @@ bool health_each_second(struct node *node)
     struct health *health = node->health;
     store_take_file_reads(node->store, &health->reads.count, &health->reads.total_us);
     sample_work(node);
-    end_second(health, &health->syncs);
-    end_second(health, &health->reads);
+
+    /* The slower a disk is, the fewer syncs it ends. While it is busy, that is no sign that it has recovered. */
+    bool is_still_slow = health->verdict.cause == NODE_SLOW_SYNCS && health->waited_ms > 0;
+    end_second(health, &health->syncs, /* repeats_latest */ is_still_slow);
+    end_second(health, &health->reads, /* repeats_latest */ false);
     forget_old_read(&health->reads);
     window_add(&health->pauses, clamp_delay(health->paused_ms));
     health->paused_ms = 0;
