@@ -657,6 +657,7 @@ static const struct {
     {"serve", verb_serve},
     {"serve-full", verb_serve_full},
     {"quiet", verb_quiet},
+    {"outlast", verb_outlast},
     {"rolling", verb_rolling},
     {"sick", verb_sick},
     {"hot", verb_hot},

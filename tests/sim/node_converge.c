@@ -19,6 +19,8 @@ enum {
     NOTICE_MS = 3000, /* for nodes to do what they do every second */
     STUCK_MS = 40000,
     DAY_MS = 24 * 3600 * 1000,
+    OUTLAST_DAYS = NODE_PROVEN_KEEP_MS / DAY_MS + 1,
+    OUTLAST_ROUNDS = 3, /* for the purge, for the client, and for the pause between two polls */
     SEND_EACH_TICKS = 5,
     STAY_TICKS = 40,  /* for this long, a replica that has caught up must need only the log */
     ANSWER_MS = 40000 /* longer than any open deadline */
@@ -555,6 +557,31 @@ enum step verb_quiet(struct world *world, const struct words *words)
     tally_add(&world->sim->events, "QUIET_DAYS", days > 0);
     tally_add(&world->sim->events, "QUIET_REPAIR", days > 0 && has_damage);
     tally_add(&world->sim->events, "QUIET_STUCK", is_stuck);
+    return step;
+}
+
+/* outlast. A certificate waits for a purge, and then for its client. Each wait ends within OUTLAST_DAYS, so this check
+ * need not know which job waits for what, or in which slot. A node that has lost its disk may never confirm a purge. */
+enum step verb_outlast(struct world *world, const struct words *words)
+{
+    (void)words;
+    raft_index due_to[WORLD_SLOTS_MAX] = {0};
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        due_to[slot] = world->sim->witness->slots[slot].applied;
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (world_has_lost_disk(world, id))
+            return STEP_NOTHING;
+
+    struct why why = {0};
+    enum step step = world_heal_all(world) ? wait_idle(world, CONVERGE_TICKS) : STEP_FAILED;
+    for (int round = 0; step == STEP_OK && keeps_old_delete_records(world, due_to, &why); round++) {
+        if (round == OUTLAST_ROUNDS)
+            return step_fail(world, "%s, also after %d days", why.text, OUTLAST_ROUNDS * OUTLAST_DAYS);
+        tally_add(&world->sim->events, "OUTLASTED", 1);
+        step = wait_days(world, OUTLAST_DAYS);
+        if (step == STEP_OK && !world_run(world, 2 * NODE_COLLECT_INTERVAL_MS))
+            return STEP_FAILED;
+    }
     return step;
 }
 

@@ -7,7 +7,9 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/map.h"
 #include "memdisk_internal.h"
+#include "msg/jobs.h"
 #include "msg/msg.h"
 #include "node_clients.h"
 #include "node_witness.h"
@@ -248,9 +250,11 @@ static uint64_t count_records(const struct machine *machine, slot_id slot)
     return msg_get_slot_state(machine->msg, slot, &state, NULL) == OK ? state.delete_log_count : UINT64_MAX;
 }
 
-bool collect_job_ids(const struct machine *machine, struct msg_jobs_query query, struct map *ids)
+static uint64_t count_jobs(const struct machine *machine, slot_id slot, uint8_t list)
 {
+    struct msg_jobs_query query = {.slot = slot, .list = list};
     struct msg_delete_jobs page = {.more = true, .last = {UINT64_MAX, UINT64_MAX}};
+    struct map *ids = map_new();
     struct arena arena;
     enum err err = OK;
     arena_init(&arena);
@@ -261,14 +265,8 @@ bool collect_job_ids(const struct machine *machine, struct msg_jobs_query query,
             map_put_u64(ids, job_id_hash(page.items[i].job), ids);
     }
     arena_done(&arena);
-    return err == OK;
-}
 
-static uint64_t count_jobs(const struct machine *machine, slot_id slot, uint8_t list)
-{
-    struct map *ids = map_new();
-    bool is_read = collect_job_ids(machine, (struct msg_jobs_query){.slot = slot, .list = list}, ids);
-    uint64_t count = is_read ? map_count(ids) : UINT64_MAX;
+    uint64_t count = err == OK ? map_count(ids) : UINT64_MAX;
     map_free(ids, NULL);
     return count;
 }

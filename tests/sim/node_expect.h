@@ -2,8 +2,6 @@
 #ifndef SIM_NODE_EXPECT_H
 #define SIM_NODE_EXPECT_H
 
-#include "base/map.h"
-#include "msg/jobs.h"
 #include "node_sim.h"
 
 enum { CONVERGE_TICKS = 900 }; /* for commands that end all faults */
@@ -36,8 +34,9 @@ enum step verb_audit(struct world *world, const struct words *words);
 enum step wait_all_equal(struct world *world, uint64_t within_ticks);
 /* Ends all faults, restarts stopped nodes, and expects all nodes to answer and become equal. */
 enum step world_converge(struct world *world, uint64_t within_ticks);
-
-/* Adds the job_id_hash of each job on all pages of the query to `ids`. Returns false if a read fails. */
-bool collect_job_ids(const struct machine *machine, struct msg_jobs_query query, struct map *ids);
+/* Ends all faults, then lets weeks pass: no certificate keeps an old delete record for ever. */
+enum step verb_outlast(struct world *world, const struct words *words);
+/* I54, and says why. A record that a certificate can keep counts only up to due_to[slot]. (node_progress.c) */
+bool keeps_old_delete_records(struct world *world, const raft_index due_to[WORLD_SLOTS_MAX], struct why *why);
 
 #endif

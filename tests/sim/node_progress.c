@@ -81,19 +81,12 @@ static bool has_late_disk(struct machine *machine, struct why *why)
     return false;
 }
 
-/* The times that are less than keep_ms from now. */
-static struct msg_period recent_period(struct machine *machine, uint64_t keep_ms)
+/* Whether the slot has a job or an erasure without a proof. */
+static bool lacks_proof(struct machine *machine, slot_id slot)
 {
-    return (struct msg_period){node_ago_ms(machine->node, keep_ms) + 1, node_time_ms(machine->node) + keep_ms};
-}
-
-/* Finds the first job or erasure up to max_index that has no proof, or one in recent_period. */
-static struct msg_awaited find_awaited(struct machine *machine, slot_id slot, uint64_t max_index, uint64_t keep_ms)
-{
-    const struct msg_awaited_query query = {
-        .slot = slot, .max_index = max_index, .recent = recent_period(machine, keep_ms)};
+    const struct msg_awaited_query query = {.slot = slot, .max_index = UINT64_MAX};
     struct msg_awaited found;
-    return msg_find_awaited(machine->msg, &query, &found) == OK ? found : (struct msg_awaited){0};
+    return msg_find_awaited(machine->msg, &query, &found) == OK && found.index != 0;
 }
 
 /* Whether a node that has lost its disk keeps the slot's delete log from being collected: as a member, or because a job
@@ -104,7 +97,7 @@ static bool awaits_lost_node(struct world *world, slot_id slot)
     bool is_any_lost = false;
     for (node_id id = 1; id <= world->nodes; id++)
         is_any_lost |= world_has_lost_disk(world, id);
-    if (is_any_lost && leader != 0 && find_awaited(&world->machines[leader], slot, UINT64_MAX, 0).index != 0)
+    if (is_any_lost && leader != 0 && lacks_proof(&world->machines[leader], slot))
         return true;
     return world_lacks_member(world, slot);
 }
@@ -130,62 +123,31 @@ static bool has_late_report(struct machine *machine, struct why *why)
     return false;
 }
 
-/* Whether a slot that has a majority awaits a job for longer than this check waits. */
-static bool awaits_for_long(struct machine *leader, slot_id slot)
+/* Whether the record is that of an erasure, or an ended job precedes it. Only then can a certificate keep it. */
+static bool may_serve_certificate(struct machine *machine, slot_id slot, raft_index floor,
+                                  const struct row_delete_record *record)
 {
-    struct world *world = leader->world;
-    bool cannot_get_proof = find_awaited(leader, slot, UINT64_MAX, 0).index != 0 && awaits_lost_node(world, slot);
-    bool has_recent_proof = world->options.node.delete_log_retention_ms > NODE_PROVEN_KEEP_MS &&
-                            find_awaited(leader, slot, UINT64_MAX, NODE_PROVEN_KEEP_MS).is_proven;
-    return cannot_get_proof || has_recent_proof;
-}
-
-/* Whether an ended job in (floor, max_index] rightly stays: another slot awaits this very job, or cannot answer. The
- * records after the job then stay too. */
-static bool keeps_job_for_others(struct machine *machine, slot_id slot, uint64_t floor, uint64_t max_index)
-{
-    struct world *world = machine->world;
-    struct map *awaited = map_new();
-    bool have_all_answered = true;
-    for (slot_id other = 0; other < world->slots; other++) {
-        struct machine *leader = &world->machines[world_leader(world, other)];
-        if (world_is_stuck(world, other)) {
-            have_all_answered = false;
-        } else if (other != slot && world_leader(world, other) != 0 && awaits_for_long(leader, other)) {
-            const struct msg_jobs_query query = {
-                .slot = other, .list = MSG_JOBS_AWAITED, .recent = recent_period(leader, NODE_PROVEN_KEEP_MS)};
-            (void)collect_job_ids(leader, query, awaited); /* a failed read excuses nothing */
-        }
-    }
-
-    const struct msg_kept_query query = {.slot = slot,
-                                         .floor = floor,
-                                         .max_index = max_index,
-                                         .polled_index = have_all_answered ? UINT64_MAX : 0,
-                                         .awaited_ids = awaited};
+    const struct msg_kept_query any_job = {.slot = slot, .floor = floor, .max_index = record->log_index};
     uint64_t job;
-    bool is_kept = msg_find_kept_job(machine->msg, &query, &job) == OK && job != 0;
-    map_free(awaited, NULL);
-    return is_kept;
+    return record->origin.erases || (msg_find_kept_job(machine->msg, &any_job, &job) == OK && job != 0);
 }
 
-static bool has_old_delete_record(struct machine *machine, const struct node_slot *view)
+/* Whether the first record of the delete log is older than its retention. One that a certificate can keep counts only
+ * if its index is at most due_index. */
+static bool has_old_delete_record(struct machine *machine, slot_id slot, raft_index due_index)
 {
-    const struct node_options *options = &machine->world->options.node;
+    uint64_t cutoff_ms = node_ago_ms(machine->node, machine->world->options.node.delete_log_retention_ms);
     struct msg_slot_state state;
-    if (msg_get_slot_state(machine->msg, view->slot, &state, NULL) != OK)
+    if (msg_get_slot_state(machine->msg, slot, &state, NULL) != OK)
         return false;
-    struct store_iter *iter =
-        store_iter_delete_log(machine->store, NULL, view->slot, NULL, state.requested_floor + 1, UINT64_MAX);
-    bool is_old = store_iter_next(iter) && store_iter_delete_record(iter)->deleted_at_ms <
-                                               node_ago_ms(machine->node, options->delete_log_retention_ms);
 
-    /* After `quiet days=`, a job or an erasure can be old when it is proven. It then stays for its certificate. */
-    if (is_old && options->delete_log_retention_ms > NODE_PROVEN_KEEP_MS)
-        is_old = !find_awaited(machine, view->slot, store_iter_number(iter), NODE_PROVEN_KEEP_MS).is_proven;
-    if (is_old)
-        is_old = !keeps_job_for_others(machine, view->slot, state.requested_floor, store_iter_number(iter));
-    return store_iter_done(iter) == OK && is_old && !awaits_lost_node(machine->world, view->slot);
+    struct store_iter *iter =
+        store_iter_delete_log(machine->store, NULL, slot, NULL, state.requested_floor + 1, UINT64_MAX);
+    const struct row_delete_record *first = store_iter_next(iter) ? store_iter_delete_record(iter) : NULL;
+    bool is_old =
+        first != NULL && first->deleted_at_ms < cutoff_ms &&
+        (first->log_index <= due_index || !may_serve_certificate(machine, slot, state.requested_floor, first));
+    return store_iter_done(iter) == OK && is_old;
 }
 
 static bool has_excess_delete_records(struct machine *machine, slot_id slot)
@@ -195,18 +157,19 @@ static bool has_excess_delete_records(struct machine *machine, slot_id slot)
            state.above_floor_count > machine->world->options.node.delete_log_max_records;
 }
 
-static bool keeps_old_delete_records(struct world *world, struct why *why)
+bool keeps_old_delete_records(struct world *world, const raft_index due_to[WORLD_SLOTS_MAX], struct why *why)
 {
     for (slot_id slot = 0; slot < world->slots; slot++) {
         node_id leader = world_leader(world, slot);
-        if (leader == 0 || !world_is_member(world, leader) || world_is_stuck(world, slot))
+        if (leader == 0 || !world_is_member(world, leader) || world_is_stuck(world, slot) ||
+            world_lacks_member(world, slot))
             continue;
 
         struct machine *machine = &world->machines[leader];
         struct node_slot view;
         if (!node_get_slot(machine->node, slot, &view) || !view.holds || machine_has_damage(machine, false))
             continue;
-        if (has_old_delete_record(machine, &view))
+        if (has_old_delete_record(machine, slot, due_to[slot]))
             return late(why, "I54: node %llu keeps old delete records of slot %u", LLU(leader), slot);
     }
     return false;
@@ -295,7 +258,7 @@ static bool has_late_work(struct world *world, struct why *why)
         if (has_late_node(&world->machines[id], why))
             return true;
     }
-    return has_late_placement(world, why) || keeps_old_delete_records(world, why);
+    return has_late_placement(world, why) || keeps_old_delete_records(world, (raft_index[WORLD_SLOTS_MAX]){0}, why);
 }
 
 /* A simulated link can lose a call without breaking, and a check would wait for its reply for hours. */

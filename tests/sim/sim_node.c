@@ -1063,6 +1063,8 @@ static void draw_last(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, "audit %u\n", (unsigned)rng_below(rng, 100000));
     else if (d->has_full_disks && one_in(rng, 2))
         buf_printf(line, "serve-full %u\n", (one_in(rng, 2) ? 1 : 500) * MIB);
+    else if (is_quiet)
+        buf_append_string(line, "outlast\n");
 }
 
 static void draw_command(struct rng *rng, struct buf *line, void *state, unsigned step)
@@ -1135,7 +1137,7 @@ static const struct generator generator = {
             "stall "
             "disk-space wall skew pause serve ELECTION DELTA FULL INSTALLED FINALIZED LOST_ROW AMNESIA "
             "QUARANTINE PURGED ERASED_BESIDE_OTHERS USER_DELETED FORGOTTEN RESTORED RESTORED_TAIL RESTORE_DROPS "
-            "quiet QUIET_DAYS QUIET_REPAIR QUIET_STUCK serve-full FULL_ENDS_NODE "
+            "quiet QUIET_DAYS QUIET_REPAIR QUIET_STUCK outlast OUTLASTED serve-full FULL_ENDS_NODE "
             "FULL_IN_WRITE FULL_IN_APPLY FULL_IN_FLUSH FULL_IN_INSTALL FULL_IN_PURGE FULL_IN_CHECK "
             "FULL_IN_JOB ROWS_ONE_SLOT ROWS_TWO_SLOTS LOGS_TWO_SLOTS ROW_AND_LOG "
             "disk_full old_data_directory new_data_directory ANSWERED "
