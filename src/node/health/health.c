@@ -3,7 +3,6 @@
  * is stored, so a node that starts is well. */
 #include "node/health/health.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -29,7 +28,7 @@ enum {
 
     TRANSFER_SYNC_MS = 250, /* a transfer of leadership may need six syncs in a row, and times out after 1.5 s */
 
-    READ_MEMORY_S = 300, /* see forget_old_read */
+    READ_MEMORY_S = 300, /* for so long, the last read from a file counts */
 
     LIGHT_DISK_BYTES = 2 << 20, /* every disk manages this much in a second, */
     READ_BYTES = 32 << 10,      /* also if each read from a file counts as this size */
@@ -122,7 +121,7 @@ static uint16_t window_rank(const struct samples *window, size_t count, size_t r
     uint16_t highest[AT_LEAST_RANK] = {0}; /* in descending order */
     for (size_t age = 1; age <= count; age++) {
         uint16_t value = window->values[(window->next + WORK_WINDOW - age) % WORK_WINDOW];
-        for (size_t i = 0; i < rank; i++) {
+        for (size_t i = 0; i < rank && value > highest[rank - 1]; i++) {
             uint16_t lower = MIN(value, highest[i]);
             highest[i] = MAX(value, highest[i]);
             value = lower;
@@ -154,14 +153,6 @@ static void end_second(const struct health *health, struct disk_delays *delays, 
 static uint16_t disk_at_most(const struct disk_delays *delays)
 {
     return MAX(window_bounds(&delays->window).at_most_ms, delays->latest_ms);
-}
-
-/* The replicas of a slot sync together, so a node's last sync is recent when it matters. But a node whose rows are all
- * cached may never read again, and its last read would excuse every slow peer. */
-static void forget_old_read(struct disk_delays *reads)
-{
-    if (reads->idle_s > READ_MEMORY_S)
-        reads->latest_ms = 0;
 }
 
 void health_note_sync(struct node *node, uint64_t took_us, uint64_t bytes)
@@ -598,9 +589,13 @@ bool health_each_second(struct node *node)
     bool is_still_slow = health->verdict.cause == NODE_SLOW_SYNCS && health->waited_ms > 0;
     end_second(health, &health->syncs, /* repeats_latest */ is_still_slow);
     end_second(health, &health->reads, /* repeats_latest */ false);
-    forget_old_read(&health->reads);
     window_add(&health->pauses, clamp_delay(health->paused_ms));
     health->paused_ms = 0;
+
+    /* The replicas of a slot sync together, so a node's last sync is recent when it matters. But a node whose rows are
+     * all cached may never read again, and its last read would excuse every slow peer. */
+    if (health->reads.idle_s > READ_MEMORY_S)
+        health->reads.latest_ms = 0;
 
     /* The ping that this very turn has sent cannot have an answer yet. */
     uint64_t now_ms = boot_now(node);
