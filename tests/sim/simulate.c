@@ -184,6 +184,9 @@ static bool run_seed(const struct generator *generator, uint64_t seed, const cha
         keep_failure(generator, seed, &text, &result, out);
     else if (!ret)
         fprintf(stderr, "seed %llu failed: %s\n", (unsigned long long)seed, result.error);
+    if (!ret)
+        fprintf(stderr, "to repeat: %s --seed %llu --count 1%s%s\n", program_invocation_name, (unsigned long long)seed,
+                more[0] == '\0' ? "" : " --cluster ", more);
     scenario_result_done(&result);
     buf_done(&text);
     return ret;
