@@ -90,12 +90,13 @@ void slow_log_request(struct request *req, uint64_t now_us)
     if (!admit_line(&limits[cause], now_us, &left_out))
         return;
 
+    const char *code = req->status == 0 && err == OK ? "none" : err_slug(err == OK ? req->err : err);
     struct buf steps = BUF_INIT;
     append_steps(req, &steps);
     log_write(LOG_LEVEL_INFO, "request", left_out, err == OK ? "slow" : "failed",
               " cause=%s route=%s status=%d code=%s%s " ORIGIN_FIELDS,
               cause == TIMING_STEPS ? err_slug(err) : timing_step_name(cause),
-              req->route == NULL ? "none" : req->route->name, req->status, err_slug(err == OK ? req->err : err),
-              buf_string(&steps), ORIGIN_ARGS(req->id, req->trace));
+              req->route == NULL ? "none" : req->route->name, req->status, code, buf_string(&steps),
+              ORIGIN_ARGS(req->id, req->trace));
     buf_done(&steps);
 }

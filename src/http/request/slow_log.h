@@ -5,7 +5,8 @@
 
 #include "http/request/request.h"
 
-/* Ends the request's timing, and logs the request if it was slow or has failed. Call it once, when the reply is ready. */
+/* Ends the request's timing, and logs the request if it was slow or has failed. Call it once: when the reply is ready,
+ * or when the connection has ended without one. */
 void slow_log_request(struct request *req, uint64_t now_us);
 
 #endif

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "http/request/reply.h"
+#include "http/request/slow_log.h"
 #include "http/server/browser.h"
 #include "http/server/header_block.h"
 #include "http/request/internal/inflight.h"
@@ -82,6 +83,53 @@ static bool is_dropped_change(const struct exchange *ex)
     return !ex->has_written || ex->abandoned_calls == req->calls_count;
 }
 
+static bool asks_to_wait(const struct request *req)
+{
+    return query_has(&req->query, "wait") || query_has(&req->query, "wait_for");
+}
+
+/* Ends the timing of a wait. After one that the client has asked for, the timing begins anew. The calls of a wait run
+ * side by side, so only the slowest one has delayed the request. */
+static void time_wait(struct exchange *ex)
+{
+    struct request *req = &ex->req;
+    uint64_t now_us = clock_mono_us();
+    bool has_called = ex->wake_ms == 0;
+    if (!has_called && (ex->wakes_on_change || asks_to_wait(req))) {
+        req->timing = timing_begin(TIMING_PROCESSING, now_us);
+        memset(&req->slowest_call, 0, sizeof(req->slowest_call));
+        return;
+    }
+
+    const struct timing *slowest = NULL;
+    for (const struct node_call *call = req->calls; call < req->calls + req->calls_count && has_called; call++) {
+        uint64_t took_us = timing_total_us(&call->timing);
+        if (slowest == NULL || took_us > timing_total_us(slowest))
+            slowest = &call->timing;
+
+        enum err err = call->err != OK && reply_status_of(call->err) >= 500 ? call->err : OK;
+        bool has_failed = err != OK, had_failed = req->slowest_call.err != OK;
+        if (has_failed != had_failed ? has_failed : took_us >= req->slowest_call.took_us) {
+            node_id leader = call->priv.forwarded_to != 0 ? call->priv.forwarded_to : call->leader;
+            req->slowest_call = (struct request_call_note){true, call->slot, leader, err, took_us};
+        }
+    }
+
+    if (slowest != NULL)
+        timing_merge(&req->timing, slowest->spent_us, now_us);
+    timing_enter(&req->timing, TIMING_PROCESSING, now_us);
+}
+
+/* Logs a request whose connection has ended while the server worked on it. The slowest requests end like this, because
+ * their clients give up. */
+static void log_if_unanswered(struct exchange *ex)
+{
+    if (ex->stage == REQUEST_WAITING)
+        time_wait(ex);
+    if (ex->stage == REQUEST_WAITING || ex->stage == REQUEST_ON_WORKER)
+        slow_log_request(&ex->req, clock_mono_us());
+}
+
 void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_context,
                      enum MHD_RequestTerminationCode how)
 {
@@ -93,6 +141,7 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
         return;
     CAST_OBJ(ex, *request_context, EXCHANGE_MAGIC);
     *request_context = NULL;
+    log_if_unanswered(ex);
 
     /* Normally the handler that follows a wait frees the results of the calls. If the connection has broken during a
      * wait or a stream (stream_more is set), that handler never runs, so free them here. */
@@ -127,42 +176,6 @@ static void note_leader_for_reply(struct request *req)
     for (uint32_t i = 0; req->has_channel_in_path && i < req->calls_count; i++)
         if (req->calls[i].slot == req->slot)
             req->leader = req->calls[i].leader;
-}
-
-static bool asks_to_wait(const struct request *req)
-{
-    return query_has(&req->query, "wait") || query_has(&req->query, "wait_for");
-}
-
-/* Ends the timing of a wait. After one that the client has asked for, the timing begins anew. The calls of a wait run side by side, so only the slowest one has delayed the request. */
-static void time_wait(struct exchange *ex)
-{
-    struct request *req = &ex->req;
-    uint64_t now_us = clock_mono_us();
-    bool has_called = ex->wake_ms == 0;
-    if (!has_called && (ex->wakes_on_change || asks_to_wait(req))) {
-        req->timing = timing_begin(TIMING_PROCESSING, now_us);
-        memset(&req->slowest_call, 0, sizeof(req->slowest_call));
-        return;
-    }
-
-    const struct timing *slowest = NULL;
-    for (const struct node_call *call = req->calls; call < req->calls + req->calls_count && has_called; call++) {
-        uint64_t took_us = timing_total_us(&call->timing);
-        if (slowest == NULL || took_us > timing_total_us(slowest))
-            slowest = &call->timing;
-
-        enum err err = call->err != OK && reply_status_of(call->err) >= 500 ? call->err : OK;
-        bool has_failed = err != OK, had_failed = req->slowest_call.err != OK;
-        if (has_failed != had_failed ? has_failed : took_us >= req->slowest_call.took_us) {
-            node_id leader = call->priv.forwarded_to != 0 ? call->priv.forwarded_to : call->leader;
-            req->slowest_call = (struct request_call_note){true, call->slot, leader, err, took_us};
-        }
-    }
-
-    if (slowest != NULL)
-        timing_merge(&req->timing, slowest->spent_us, now_us);
-    timing_enter(&req->timing, TIMING_PROCESSING, now_us);
 }
 
 /* Runs a handler on this event loop, and then queues its reply, or suspends the connection for the wait that the

@@ -4,8 +4,11 @@ names that cause, and no name or payload."""
 import concurrent.futures
 import contextlib
 import itertools
+import json
 import re
+import socket
 import threading
+import time
 
 from tests.lib import PATIENCE, faults, wait_job, wait_until
 from tests.lib.context import expect
@@ -28,6 +31,10 @@ def ask(node, method, target, body=None):
     """Returns the fields of the request's line."""
     name = next(ids)
     node.ask(method, target, body, {"X-Request-Id": name, "traceparent": TRACE})
+    return line_of(node, name)
+
+
+def line_of(node, name):
     own = wait_until(lambda: [one for one in lines_of(node) if f"={name} " in one], PATIENCE, f"a line for {name}")
     expect(len(own) == 1, own)
     return dict(re.findall(r"(\w+)=(\S+)", own[0]))
@@ -73,6 +80,33 @@ def paused_leader(cluster):
     timer.join()
 
 
+def begin(node, method, target, body=None):
+    """Sends a request, and reads nothing. Returns its id and its socket."""
+    name, text = next(ids), "" if body is None else json.dumps(body)
+    link = socket.create_connection(("127.0.0.1", node.port), PATIENCE)
+    link.sendall(
+        f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nX-Request-Id: {name}\r\ntraceparent: {TRACE}\r\n"
+        f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode()
+    )
+    return name, link
+
+
+def clients_give_up(cluster):
+    """They hang up while their requests wait for a paused leader."""
+    leader, follower = roles(cluster)
+    leader.pause()
+    requests = [("GET", ROOM + ":tail"), ("GET", "/v1/channels"), ("POST", "/v1/messages:count", {"all": True})]
+    begun = [begin(follower, *request) for request in requests]
+    time.sleep(0.4)
+    for _, link in begun:
+        link.close()
+    timer = threading.Timer(0.4, leader.resume)
+    timer.start()
+    for name, _ in begun:
+        expect_cause(line_of(follower, name), "leader", slot="0")
+    timer.join()
+
+
 def slow_link(cluster):
     """A node learns the round trip from two pings."""
     _, follower = roles(cluster)
@@ -115,7 +149,7 @@ def run(context):
     messages = [{"payload": f"secret {number} " * 50} for number in range(1000)]
     cluster.nodes[0].insist("POST", ROOM + ":batch", {"messages": messages}, expect=200)
 
-    for cause in waiting_on_purpose, slow_reads, slow_sync, paused_leader, overload, slow_link:
+    for cause in waiting_on_purpose, slow_reads, slow_sync, paused_leader, clients_give_up, overload, slow_link:
         cause(cluster)
     for node in cluster.nodes:
         expect(not any("secret" in line for line in lines_of(node)), "a line has a name or a payload")
