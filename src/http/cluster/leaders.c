@@ -38,8 +38,11 @@ static void reply_with_moves(struct request *req)
 {
     const struct balance *balance = req->state;
     json_t *moves = json_array(), *before = json_object(), *after = json_object();
-    for (uint32_t i = 0; i < balance->plan.moves_count; i++)
+    for (uint32_t i = 0; i < balance->plan.moves_count; i++) {
+        if (balance->results[i].err != OK)
+            reply_note_item_error(req, balance->results[i].err);
         json_array_append_new(moves, move_json(balance, i));
+    }
 
     for (uint32_t i = 0; i < balance->plan.nodes_count; i++) {
         const struct node_leader_count *count = &balance->plan.nodes[i];

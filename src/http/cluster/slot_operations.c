@@ -66,6 +66,7 @@ static void finish_operation(struct request *req)
     for (uint32_t i = 0; i < operation->failures_count; i++) {
         const struct failure *failure = &operation->failures[i];
         json_t *json = JTREE_OBJECT({"slot", jtree_u64(failure->slot)});
+        reply_note_item_error(req, failure->err);
         jtree_append_take(out, reply_add_problem(json, failure->err, &failure->why));
     }
     buf_append_string(out, "]}");

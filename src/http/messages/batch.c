@@ -349,6 +349,7 @@ static bool batch_write_result(struct request *req, const struct batch_request *
         jwrite_member_u64(&req->out, "status", result->duplicate ? 200 : 201);
         message_input_write_result(&req->out, item, batch->messages_name_channel, result);
     } else {
+        reply_note_item_error(req, err);
         reply_problem_members(&req->out, err, why);
         if (item->message.client_msg_no.len > 0)
             jwrite_member_string(&req->out, "client_msg_no", item->message.client_msg_no);

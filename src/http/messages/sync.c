@@ -330,10 +330,12 @@ static void send_reply(struct request *req, const struct sync *sync)
         item_start = ",{";
         jwrite_member_u64(out, "channel_type", entry->channel.type);
         jwrite_member_string(out, "channel_id", entry->channel.id);
-        if (entry->error != NULL)
+        if (entry->error != NULL) {
+            reply_note_item_error(req, entry->error->err);
             reply_problem_members(out, entry->error->err, entry->error);
-        else
+        } else {
             write_change(out, entry->channel, entry->change);
+        }
         buf_put_u8(out, '}');
     }
 

@@ -177,6 +177,12 @@ const char *reply_detail(enum err err, const struct why *why)
     return err_sentence(err);
 }
 
+void reply_note_item_error(struct request *req, enum err err)
+{
+    if (req->item_err == OK && reply_status_of(err) >= 500)
+        req->item_err = err;
+}
+
 void reply_problem_members(struct buf *buf, enum err err, const struct why *why)
 {
     enum err shown = reply_public_error(err); /* hides the kind of an internal error */

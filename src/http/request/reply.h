@@ -32,6 +32,9 @@ void reply_instead(struct request *req, enum err err, const struct why *why);
  * and must then call reply_problem_end, which closes the object. */
 void reply_problem_begin(struct request *req, enum err err, const struct why *why);
 void reply_problem_end(struct request *req);
+/* Call this for each item, such as a message of a batch, whose error is a part of a successful reply. The request is
+ * logged as failed if the status of one is 500 or above. */
+void reply_note_item_error(struct request *req, enum err err);
 /* Writes all members of a problem except request_id into the object that is open in buf. */
 void reply_problem_members(struct buf *buf, enum err err, const struct why *why);
 /* Adds the description of an error to a JSON object: "type", "title", "status", "detail" and "code". Returns

@@ -135,8 +135,9 @@ struct request {
     struct request_call_note slowest_call;
 
     /* the reply, set by reply.h */
-    int status;   /* 0: not set yet */
-    enum err err; /* the error, if the reply is a problem */
+    int status;        /* 0: not set yet */
+    enum err err;      /* the error, if the reply is a problem */
+    enum err item_err; /* see reply_note_item_error */
     enum media media;
     const char *location, *retry_after; /* header values, borrowed or in arena; NULL: no such header */
     bool has_applied_index;

@@ -7,7 +7,6 @@
 #include <stdatomic.h>
 
 #include "http/request/reply.h"
-#include "http/request/tokens.h"
 #include "http/request/route.h"
 #include "sys/log.h"
 
@@ -50,15 +49,13 @@ static enum timing_step cause_of(const struct timing *timing, enum err err)
     return TIMING_STEPS;
 }
 
-/* Returns the error of a request that has failed through no fault of its client, or OK. A batch has the status 200 even
- * if some of its slots have failed. */
+/* Returns the error of a request that has failed through no fault of its client, or OK. A batch or a sync has the
+ * status 200 even if some of its slots have failed. */
 static enum err failure_of(const struct request *req)
 {
-    if (req->status >= 500)
-        return reply_public_error(req->err);
-
-    bool is_write = req->route != NULL && (req->route->access & ROLE_WRITE) != 0;
-    return is_write ? reply_public_error(req->slowest_call.err) : OK;
+    if (req->status == 0) /* the client has hung up */
+        return reply_public_error(req->slowest_call.err);
+    return reply_public_error(req->status >= 500 ? req->err : req->item_err);
 }
 
 /* Appends the fields that say where the request has waited, and for how long. */

@@ -143,13 +143,37 @@ def waiting_on_purpose(cluster):
     )
 
 
+def items_fail(cluster):
+    """Without a majority, these requests get the status 200 at once, with an error for each item."""
+    node, _ = roles(cluster)
+    for other in cluster.others(node):
+        other.kill()
+    wait_until(lambda: ask(node, "GET", ROOM)["code"] == "no_leader", PATIENCE, "the slot has no leader")
+    channel = {"channel_type": 2, "channel_id": "secret-room"}
+    for target, body in (
+        ("/v1/channels:sync", {"channels": [channel]}),
+        ("/v1/messages:batch", {"messages": [channel | MESSAGE]}),
+        ("/v1/admin/delete-log:collect", {}),
+    ):
+        expect_cause(ask(node, "POST", target, body), "leader", code="no_leader")
+
+
 def run(context):
     settings = {"node": {"queue_max_commands": 2}, "log": {"level": "info"}}
     cluster = context.cluster(3, slot_count=1, proxied=True, settings=settings).start()
     messages = [{"payload": f"secret {number} " * 50} for number in range(1000)]
     cluster.nodes[0].insist("POST", ROOM + ":batch", {"messages": messages}, expect=200)
 
-    for cause in waiting_on_purpose, slow_reads, slow_sync, paused_leader, clients_give_up, overload, slow_link:
+    for cause in (
+        waiting_on_purpose,
+        slow_reads,
+        slow_sync,
+        paused_leader,
+        clients_give_up,
+        overload,
+        slow_link,
+        items_fail,
+    ):
         cause(cluster)
     for node in cluster.nodes:
         expect(not any("secret" in line for line in lines_of(node)), "a line has a name or a payload")
