@@ -72,19 +72,10 @@ static void append_steps(const struct request *req, struct buf *out)
             buf_printf(out, " %s_ms=%" PRIu64, timing_step_name(step), req->timing.spent_us[step] / 1000);
 }
 
-void slow_log_request(struct request *req, uint64_t now_us)
+static void write_line(const struct request *req, enum timing_step cause, enum err err, uint64_t now_us)
 {
-    timing_enter(&req->timing, TIMING_PROCESSING, now_us);
-    enum err err = failure_of(req);
-    if (err == OK && timing_total_us(&req->timing) < SLOW_US)
-        return;
-    bool is_probe = req->route != NULL && req->route->is_always_served; /* a 503 is its ordinary answer */
-    if (is_probe || !log_is_on(LOG_LEVEL_INFO, "request"))
-        return;
-
     uint64_t left_out;
-    enum timing_step cause = cause_of(&req->timing, err);
-    if (!admit_line(&limits[cause], now_us, &left_out))
+    if (!log_is_on(LOG_LEVEL_INFO, "request") || !admit_line(&limits[cause], now_us, &left_out))
         return;
 
     const char *code = req->status == 0 && err == OK ? "none" : err_slug(err == OK ? req->err : err);
@@ -96,4 +87,21 @@ void slow_log_request(struct request *req, uint64_t now_us)
               req->route == NULL ? "none" : req->route->name, req->status, code, buf_string(&steps),
               ORIGIN_ARGS(req->id, req->trace));
     buf_done(&steps);
+}
+
+void slow_log_request(struct request *req, uint64_t now_us)
+{
+    timing_enter(&req->timing, TIMING_PROCESSING, now_us);
+    enum err err = failure_of(req);
+    if (err == OK && timing_total_us(&req->timing) < SLOW_US)
+        return;
+
+    bool is_probe = req->route != NULL && req->route->is_always_served; /* a 503 is its ordinary answer */
+    if (!is_probe)
+        write_line(req, cause_of(&req->timing, err), err, now_us);
+}
+
+void slow_log_stopped_stream(const struct request *req, uint64_t now_us)
+{
+    write_line(req, /* cause */ TIMING_STEPS, ERR_STOPPING, now_us);
 }

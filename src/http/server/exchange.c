@@ -136,12 +136,15 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     struct loop *loop = cls;
     struct exchange *ex;
     (void)handle;
-    (void)how;
     if (*request_context == NULL)
         return;
     CAST_OBJ(ex, *request_context, EXCHANGE_MAGIC);
     *request_context = NULL;
     log_if_unanswered(ex);
+    bool is_cut_stream =
+        ex->stage == REQUEST_REPLIED && ex->stream_more != NULL && how != MHD_REQUEST_TERMINATED_COMPLETED_OK;
+    if (is_cut_stream && http_is_stopping(ex->req.http))
+        slow_log_stopped_stream(&ex->req, clock_mono_us());
 
     /* Normally the handler that follows a wait frees the results of the calls. If the connection has broken during a
      * wait or a stream (stream_more is set), that handler never runs, so free them here. */

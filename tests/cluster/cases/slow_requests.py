@@ -143,6 +143,25 @@ def waiting_on_purpose(cluster):
     )
 
 
+def stop_cuts_an_export(cluster):
+    """The export is larger than the buffers of its connection."""
+    node, _ = roles(cluster)
+    large = "/v1/channels/2/secret-large/messages"
+    for _ in range(24):
+        node.insist("POST", large, {"payload": "secret" * 100000}, expect=201)
+    name, link = begin(node, "GET", large + ":export")
+    with link:
+        link.recv(1)
+        node.terminate()
+        wait_until(lambda: not node.is_ready(), PATIENCE, "the node stops")
+        with contextlib.suppress(ConnectionError):
+            while link.recv(1 << 20):
+                pass
+    node.wait_end()
+    expect_cause(line_of(node, name), "stopping", route="export", status="200")
+    node.start().wait_ready()
+
+
 def items_fail(cluster):
     """Without a majority, these requests get the status 200 at once, with an error for each item."""
     node, _ = roles(cluster)
@@ -172,6 +191,7 @@ def run(context):
         clients_give_up,
         overload,
         slow_link,
+        stop_cuts_an_export,
         items_fail,
     ):
         cause(cluster)
