@@ -103,6 +103,16 @@ static const char *plural_s(uint32_t count)
     return count == 1 ? "" : "s";
 }
 
+/* A node that reaches no majority, or has a fault itself such as a cut link, cannot tell whether the nodes that it does
+ * not reach are down. */
+static bool may_be_at_fault(const struct reports *reports, uint32_t down_count)
+{
+    for (uint32_t i = 0; i < reports->count; i++)
+        if (reports->nodes[i].node == reports->cluster->self && condition_of(reports, i) == DEGRADED)
+            return true;
+    return 2 * down_count >= reports->count;
+}
+
 /* counts: the number of nodes in each condition. */
 static void add_node_clauses(struct buf *clauses, const struct reports *reports, const uint32_t *counts,
                              const struct slot_census *slots)
@@ -118,8 +128,7 @@ static void add_node_clauses(struct buf *clauses, const struct reports *reports,
         if (count == 0 || only_lacks_leaders)
             continue;
 
-        /* A node that reaches no majority cannot tell whether the others are down, or it is cut off. */
-        bool may_be_cut_off = condition == DOWN && 2 * count >= reports->count;
+        bool may_be_cut_off = condition == DOWN && may_be_at_fault(reports, count);
         begin_clause(clauses);
         if (may_be_cut_off)
             buf_printf(clauses, "node %" PRIu64 " cannot reach ", reports->cluster->self);

@@ -70,6 +70,8 @@ START_TEST(each_fault_has_one_clause)
          "Partly serving: the leader or the majority does not answer in 1 of 2 slots. Nodes 2 and 3 do not answer."},
         {".DD", "[123]L", false, false,
          "Not serving: no slot has a leader and a majority that answer. Node 1 cannot reach nodes 2 and 3."},
+        {"G.D", "..", true, false, "Serving. Node 1 cannot reach node 3; node 1 is degraded."},
+        {".GD", "..", true, false, "Serving. Node 3 is down; node 2 is degraded."},
         {".GU", "..", true, false, "Serving. Node 2 is degraded; node 3 is not ready."},
         {"...", "MM.", true, false, "Serving. A replica is missing or behind in 2 slots."},
         {"..F", "..", true, false, "Serving. The alarm nospace is raised."},
