@@ -191,13 +191,25 @@ static void append_upgrade(const struct overview *overview, struct buf *out)
                           "upgrade   not finalized: to enable the new features, run 'lethectl upgrade finalize'\n");
 }
 
+/* Appends what an empty list in `reply` means. That is "none" only if the list is complete. */
+static void append_none(const json_t *reply, struct buf *out)
+{
+    const char *unknown = jtree_get_text(reply, "unknown", NULL);
+    if (unknown != NULL) {
+        buf_append_string(out, "unknown: ");
+        client_append_printable(bytes_of_string(unknown), out);
+    } else {
+        bool lacks_nodes = json_array_size(json_object_get(reply, "unreachable")) > 0;
+        buf_append_string(out, lacks_nodes ? "none on the nodes that answer" : "none");
+    }
+}
+
 /* Appends the section "alarms" or "jobs", as `name` says: a line for each item, or "none". `reply` is the server's
  * reply, which has the items in an array called `name`, and `status` is its HTTP status. If `state` is not NULL, only
  * items in this state are shown. */
 static void append_alarms_or_jobs(const char *name, int status, const json_t *reply, const char *state, struct buf *out)
 {
     const json_t *list = json_object_get(reply, name);
-    size_t unreachable_nodes = json_array_size(json_object_get(reply, "unreachable"));
     bool is_section_empty = true;
     buf_printf(out, "%-9s ", name);
     if (status != 200) {
@@ -234,7 +246,7 @@ static void append_alarms_or_jobs(const char *name, int status, const json_t *re
     }
 
     if (is_section_empty)
-        buf_append_string(out, unreachable_nodes > 0 ? "none on the nodes that answer" : "none");
+        append_none(reply, out);
     buf_append_string(out, "\n");
 }
 
@@ -244,10 +256,13 @@ static void append_overdue(const struct overview *overview, struct buf *out)
 {
     const json_t *list = json_object_get(overview->alarms, "overdue");
     const char *label = "overdue   ";
-    if (overview->alarms_status != 200)
+    if (overview->alarms_status != 200) {
         buf_printf(out, "%sunknown: status %d\n", label, overview->alarms_status);
-    else if (json_array_size(list) == 0)
-        buf_printf(out, "%snone\n", label);
+    } else if (json_array_size(list) == 0) {
+        buf_append_string(out, label);
+        append_none(overview->alarms, out);
+        buf_append_string(out, "\n");
+    }
 
     JTREE_EACH (item, list) {
         uint64_t slot = jtree_get_u64(item, "slot", /* if the work has no slot */ UINT64_MAX);

@@ -63,6 +63,13 @@ START_TEST(test_status)
     struct probe unlisted = {.rows = {WELL, SLOTS, {"GET /v1/alarms", "{}", 500}}};
     ck_assert_int_eq(PROBE(&unlisted, "status"), CTL_OK);
     ck_assert(probe_said(&unlisted, "alarms    unknown: status 500\n"));
+    /* A list that is incomplete does not prove that there is nothing. */
+    struct probe partial = {.rows = {UNWELL,
+                                     SLOTS,
+                                     {"GET /v1/alarms", "{\"alarms\":[],\"unreachable\":[{\"node\":2}]}"},
+                                     {"GET /v1/jobs", "{\"jobs\":[],\"unknown\":\"no leader\"}"}}};
+    ck_assert_int_eq(PROBE(&partial, "status"), CTL_REFUSED);
+    ck_assert(probe_said(&partial, "jobs      unknown: no leader\noverdue   none on the nodes that answer\n"));
     struct probe alarmed = {
         .rows = {UNWELL,
                  SLOTS,
