@@ -333,6 +333,8 @@ static void update_alarms(struct node *node, const struct poll *poll, bool is_co
         alarm_end(node, NODE_ALARM_CLOCK_WRONG);
     } else {
         int64_t error_s = llabs(error_ms) / 1000;
+        if (!alarm_is_raised(node, NODE_ALARM_CLOCK_WRONG))
+            log_warn("node", "the clock of this node is wrong, using cluster time", "ahead_ms=%" PRId64, error_ms);
         alarm_hold(node, NODE_ALARM_CLOCK_WRONG,
                    "the clock of this node is %" PRId64 " s %s cluster time, which is used instead: correct the clock, "
                    "for example with NTP",

@@ -55,6 +55,7 @@ def one_of_three(context):
         preload.clock(31 * DAY)
         ask(node, "POST", "/v1/channels/2/a/deletes", {"before": "-30d"})
         wait_for_alarm(node, "clock_wrong", True)
+        expect("the clock of this node is wrong" in node.log_text(), f"node {node.id} does not log its wrong clock")
         ask(node, "POST", "/v1/channels/2/a/deletes", {"before": "-30d"})
         expect(count(node, "a") == 5, f"node {node.id} deleted messages of this minute")
         preload.clock(-60 * DAY)
