@@ -723,6 +723,20 @@ def test_phone(nodes, _):
             browser.shot("phone-" + view)
         check(browser.run("return matchMedia('(prefers-color-scheme: dark)').matches"), "dark mode is off")
 
+        # An erasure that has done none of its three steps is the widest.
+        open_fast(nodes, browser, "overview")
+        browser.run(
+            """window.change = (path, body) => {
+              const waits = { waits_for: [{ consumer: "search" }], confirmed_everywhere: false };
+              if (path === "/v1/erasures") body.erasures = [{ id: "1-2", started_at: 1, message_count: 1, ...waits }];
+            }"""
+        )
+        shows(browser, "#erasures", "being applied", "not confirmed")
+        right = browser.run(
+            "return document.querySelector('#erasures .steps li:last-child').getBoundingClientRect().right"
+        )
+        check(right <= 390 - 12, f"the steps of an erasure reach to {right}")
+
 
 def test_unreachable(nodes, browser):
     """When the node stops, the page reports it, and connects again later."""
