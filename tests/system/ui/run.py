@@ -8,6 +8,7 @@ import contextlib
 import glob
 import json
 import os
+import re
 import shutil
 import sys
 import tempfile
@@ -705,7 +706,7 @@ def test_picture(_, browser):
         browser.go(nodes.node(1), "/ui/")
         shows(browser, "#erasures", "consumer search-index", "node 3 (node down)", "399 messages")
         shows(browser, "#totals", "size of the messages")
-        wait_until(lambda: "nodes 1" not in browser.text("#erasures"), 60, "the other nodes have purged")
+        wait_until(lambda: not re.search("nodes? [12]", browser.text("#erasures")), 60, "nodes 1 and 2 have purged")
         browser.shot("status-page")
 
 
