@@ -145,20 +145,36 @@ static bool is_corruption(const char *error)
     return begins_with(error, "Corruption");
 }
 
+enum err rocks_save_damage(struct rocks *rocks)
+{
+    struct why why;
+    enum err err = OK;
+    mutex_lock(&rocks->damage_lock);
+    if (rocks->damage.err != OK && !rocks->has_damage_file) {
+        char *path = store_path_in(rocks->dir, "damage");
+        err = file_write_atomic(path, bytes_of_string(rocks->damage.text), 0600, &why);
+        rocks->has_damage_file = err == OK;
+        free(path);
+    }
+    mutex_unlock(&rocks->damage_lock);
+
+    if (err != OK && err != ERR_DISK_FULL)
+        rocks_fail(rocks, ERR_DISK_FAILED, why.text);
+    return err;
+}
+
 /* Records that a table is damaged. Unless the database is read-only, also saves RocksDB's text `error` in the file
- * `damage`. Errors: as file_write_atomic; the next call tries again */
-static enum err mark_damaged(struct rocks *rocks, const char *error, struct why *why)
+ * `damage`. Errors: as rocks_save_damage */
+static enum err mark_damaged(struct rocks *rocks, const char *error)
 {
     bool is_first_damage = !atomic_exchange(&rocks->is_damaged, true);
     if (rocks->is_read_only)
         return OK;
 
-    char *path = store_path_in(rocks->dir, "damage");
     mutex_lock(&rocks->damage_lock);
-    enum err err = rocks->has_damage_file ? OK : file_write_atomic(path, bytes_of_string(error), 0600, why);
-    rocks->has_damage_file = err == OK;
+    (void)why_set(&rocks->damage, ERR_CORRUPT, "%s", error);
     mutex_unlock(&rocks->damage_lock);
-    free(path);
+    enum err err = rocks_save_damage(rocks);
 
     /* A compaction that meets the damage would stop all writes. Now that is_damaged is set, this call switches
      * automatic compactions off. */
@@ -169,11 +185,8 @@ static enum err mark_damaged(struct rocks *rocks, const char *error, struct why 
 
 enum err rocks_record_damage(struct rocks *rocks, const char *error)
 {
-    struct why why;
     rocks_note_error(rocks, error);
-    enum err err = mark_damaged(rocks, error, &why);
-    if (err != OK && err != ERR_DISK_FULL)
-        rocks_fail(rocks, ERR_DISK_FAILED, why.text);
+    (void)mark_damaged(rocks, error); /* rocks_poll tries again, or reports the failure */
     return ERR_CORRUPT;
 }
 
@@ -194,7 +207,7 @@ enum err rocks_convert_read_error(struct rocks *rocks, char *error)
 
 bool rocks_can_reopen_after_damage(struct rocks *rocks, const char *error)
 {
-    return is_corruption(error) && mark_damaged(rocks, error, /* why */ NULL) == OK && !rocks->was_damaged_at_open;
+    return is_corruption(error) && mark_damaged(rocks, error) == OK && !rocks->was_damaged_at_open;
 }
 
 /* Converts and frees the error of opening the database at `path`. RocksDB gives only a text, so this searches it. */

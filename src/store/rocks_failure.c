@@ -118,6 +118,8 @@ static enum err try_empty_write(struct rocks *rocks, struct why *why)
 enum err rocks_poll(struct engine *engine, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
+    (void)rocks_save_damage(rocks); /* the disk may have been full when the damage was found */
+
     uint64_t errors = rocks_background_errors(rocks); /* RocksDB counts an error after it has acted on it */
     enum err err = rocks_check_failure(rocks, why);
     if (err == OK && (errors > 0 || atomic_load(&rocks->failure.is_stopped)))

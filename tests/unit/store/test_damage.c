@@ -105,7 +105,34 @@ START_TEST(a_compaction_that_meets_damage_asks_for_another_open)
 }
 END_TEST
 
+/* Lets every write of the file `damage` lack space, or ends that. */
+static void set_disk_full(const struct fixture *f, bool is_full)
+{
+    char path[700];
+    snprintf(path, sizeof(path), "%s/damage", f->dir);
+    ck_assert_int_eq(is_full ? symlink("/dev/full", path) : unlink(path), 0);
+}
+
+START_TEST(damage_is_saved_when_space_returns)
+{
+    struct fixture f;
+    fixture_open(&f, ON_ROCKS);
+    write_table(&f, 1);
+    flip_text(&f, "payload 300", 1);
+    set_disk_full(&f, true);
+    ck_assert_str_eq(read_slot(&f, 2, 300, 301), " corrupt");
+    assert_ok(store_poll(f.store, &f.why));
+
+    set_disk_full(&f, false);
+    assert_ok(store_poll(f.store, &f.why));
+    fixture_reopen(&f);
+    ck_assert(store_has_damage(f.store));
+    fixture_done(&f);
+}
+END_TEST
+
 Suite *suite_damage(void)
 {
-    return UNIT_SUITE("damage", 60, a_read_finds_a_damaged_table, a_compaction_that_meets_damage_asks_for_another_open);
+    return UNIT_SUITE("damage", 60, a_read_finds_a_damaged_table, a_compaction_that_meets_damage_asks_for_another_open,
+                      damage_is_saved_when_space_returns);
 }
