@@ -205,9 +205,15 @@ enum err rocks_convert_read_error(struct rocks *rocks, char *error)
     return err;
 }
 
-bool rocks_can_reopen_after_damage(struct rocks *rocks, const char *error)
+enum err rocks_prepare_reopen(struct rocks *rocks, const char *error)
 {
-    return is_corruption(error) && mark_damaged(rocks, error) == OK && !rocks->was_damaged_at_open;
+    if (!is_corruption(error) || rocks->was_damaged_at_open)
+        return ERR_DISK_FAILED;
+
+    enum err err = mark_damaged(rocks, error);
+    if (err == OK)
+        return ERR_REOPEN;
+    return err == ERR_DISK_FULL ? err : ERR_DISK_FAILED;
 }
 
 /* Converts and frees the error of opening the database at `path`. RocksDB gives only a text, so this searches it. */

@@ -6,6 +6,7 @@
  *   a flush or MANIFEST, with ENOSPC refuses writes until a flush works    ERR_DISK_FULL until then
  *   one of these, with EDQUOT        refuses writes for good               ERR_DISK_FULL, then ERR_REOPEN
  *   the write-ahead log, with either may resume, even in the same file     ERR_DISK_FULL, then ERR_REOPEN
+ *   a compaction, at a damaged table refuses writes for good               ERR_REOPEN, once there is space to note it
  *   any, with another error          refuses writes for good               ERR_DISK_FAILED
  *
  * Reads work in all these states. The store does not predict whether RocksDB will resume: it asks for a new open if the
@@ -61,7 +62,7 @@ static enum err code_of_write_error(struct rocks *rocks, const char *error)
 {
     if (rocks_is_lack_of_space(error))
         return ERR_DISK_FULL;
-    return rocks_can_reopen_after_damage(rocks, error) ? ERR_REOPEN : ERR_DISK_FAILED;
+    return rocks_prepare_reopen(rocks, error);
 }
 
 enum err rocks_convert_write_error(struct rocks *rocks, char *error, struct why *why)

@@ -131,8 +131,28 @@ START_TEST(damage_is_saved_when_space_returns)
 }
 END_TEST
 
+START_TEST(a_compaction_that_meets_damage_waits_for_space)
+{
+    struct fixture f;
+    bool is_cut_short;
+    fixture_open(&f, ON_ROCKS);
+    write_table(&f, 1);
+    write_table(&f, MESSAGES + 1);
+    flip_text(&f, "payload 300", 2);
+    set_disk_full(&f, true);
+    assert_err(store_compact(f.store, STORE_MESSAGES, &is_cut_short, &f.why), ERR_DISK_FULL);
+    assert_err(store_write(f.store, f.batch, true, &f.why), ERR_DISK_FULL);
+
+    set_disk_full(&f, false);
+    assert_err(store_poll(f.store, &f.why), ERR_REOPEN);
+    fixture_reopen(&f);
+    ck_assert(store_has_damage(f.store));
+    fixture_done(&f);
+}
+END_TEST
+
 Suite *suite_damage(void)
 {
     return UNIT_SUITE("damage", 60, a_read_finds_a_damaged_table, a_compaction_that_meets_damage_asks_for_another_open,
-                      damage_is_saved_when_space_returns);
+                      damage_is_saved_when_space_returns, a_compaction_that_meets_damage_waits_for_space);
 }
