@@ -8,7 +8,7 @@
  *
  * Kept alarms are saved as text: the line "lethe-alarms 1", then one line per alarm with kind, first time, last
  * time, count and detail. The disk thread writes the text within a second of a change, and at once when an operator
- * clears an alarm (node_requests.c). A failing node also writes it at once. */
+ * clears an alarm (node_requests.c). A failing node also writes it at once. A write that lacks space is repeated. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -252,6 +252,12 @@ enum err alarm_save(struct node *node, struct why *why)
 
     enum err err = node->world.save_alarms(node->world.arg, buf_bytes(&text), why);
     buf_done(&text);
+
+    if (err == ERR_DISK_FULL) {
+        mutex_lock(&node->alarms->lock);
+        node->alarms->needs_saving = true;
+        mutex_unlock(&node->alarms->lock);
+    }
     return err;
 }
 
@@ -263,7 +269,8 @@ void alarm_save_if_changed(struct node *node)
 
     struct why why = {0};
     if (needs_saving && alarm_save(node, &why) != OK)
-        log_warn("node", "cannot save the alarms, a restart will forget them", "detail=%s", LOG_QUOTED(why.text));
+        log_every(10000, LOG_LEVEL_WARN, "node", "cannot save the alarms, a restart will forget them", "detail=%s",
+                  LOG_QUOTED(why.text));
 }
 
 /* Restores the alarm from one line of the saved text: "KIND FIRST LAST COUNT DETAIL". Returns false if the line is

@@ -400,7 +400,8 @@ static bool face_probe(void *arg, uint64_t number, const char *address)
 static enum err face_save_alarms(void *arg, struct bytes text, struct why *why)
 {
     struct machine *machine = arg;
-    (void)why;
+    if (memdisk_free_bytes(machine->disk) == 0)
+        return why_set(why, ERR_DISK_FULL, "no space for the alarms");
     buf_clear(&machine->alarms);
     buf_append_bytes(&machine->alarms, text);
     return OK;

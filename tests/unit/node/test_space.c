@@ -3,6 +3,7 @@
 #include "helpers.h"
 #include "memdisk_internal.h"
 #include "node/disk/space.h"
+#include "node/health/alarm.h"
 #include "node/limits.h"
 
 Suite *suite_space(void);
@@ -645,6 +646,23 @@ START_TEST(a_node_whose_write_waits_for_space_refuses_sends_and_stays_up)
 }
 END_TEST
 
+START_TEST(alarms_are_saved_when_space_returns)
+{
+    struct world *world = world_of(1, 1);
+    alarm_raise(world_node(world, 1), NODE_ALARM_NODE_REPLACED, "replaced");
+    leave(world, 1, 0); /* just after a measurement */
+    alarm_save_if_changed(world_node(world, 1));
+    leave(world, 1, 600 * MIB);
+    world_run(world, 2500);
+
+    struct node_alarm alarm;
+    world_crash(world, 1, MEMDISK_KEEP_ALL);
+    test_start(world, 1);
+    ck_assert(test_alarm(world, 1, NODE_ALARM_NODE_REPLACED, &alarm));
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_space(void)
 {
     return UNIT_SUITE(
@@ -658,5 +676,5 @@ Suite *suite_space(void)
         a_leader_stays_when_a_shared_disk_fills_at_once, refused_entries_take_no_space,
         a_full_follower_that_is_behind_answers_reads, a_follower_without_free_space_stores_what_a_new_leader_needs,
         a_batch_beyond_the_preallocated_space_waits_for_a_measurement,
-        a_node_whose_write_waits_for_space_refuses_sends_and_stays_up);
+        a_node_whose_write_waits_for_space_refuses_sends_and_stays_up, alarms_are_saved_when_space_returns);
 }
