@@ -27,7 +27,7 @@ static const char *const level_names[] = {"error", "warn", "info", "debug"};
 static atomic_int general_level = LOG_LEVEL_INFO;
 static atomic_int chosen_format = LOG_FORMAT_TEXT;
 static atomic_int out_fd = STDERR_FILENO;
-static atomic_uint_fast64_t dropped_lines, reported_dropped_lines;
+static atomic_uint_fast64_t dropped_lines, unreported_lines;
 
 /* The modules that have their own log level. Readers take no lock, so a name never changes once modules_count
  * includes it. */
@@ -481,21 +481,73 @@ static void end_with_ellipsis(char *text, size_t size)
 
 /* ---- writing a line ---- */
 
-/* Writes whole lines to stderr, and counts those that it does not take as dropped. It takes no lock. */
-static void write_lines(const char *text, size_t len)
+/* Formats a line as text or JSON. Returns its length, with the newline. */
+static size_t format_event(const struct event *event, char ret_text[LOG_LINE_MAX])
 {
-    int fd = atomic_load_explicit(&out_fd, memory_order_relaxed);
-    if (fd < 0) /* log_set_fd has turned the log off */
-        return;
+    struct log_line line = {ret_text, ret_text + LOG_LINE_MAX - 1};
+    if (atomic_load_explicit(&chosen_format, memory_order_relaxed) == LOG_FORMAT_JSON)
+        line_put_json(&line, event);
+    else
+        line_put_plain(&line, event);
+    *line.at++ = '\n';
+    return (size_t)(line.at - ret_text);
+}
 
+static size_t write_once(int fd, const char *text, size_t len)
+{
     ssize_t written_bytes;
     do
         written_bytes = write(fd, text, len);
     while (written_bytes < 0 && errno == EINTR);
+    return written_bytes < 0 ? 0 : (size_t)written_bytes;
+}
 
-    for (size_t i = written_bytes < 0 ? 0 : (size_t)written_bytes; i < len; i++)
-        if (text[i] == '\n')
-            atomic_fetch_add(&dropped_lines, 1);
+/* Writes whole lines to stderr, and returns how many it has not taken. It takes no lock. */
+static uint64_t try_lines(const char *text, size_t len)
+{
+    static atomic_bool is_line_cut; /* stderr has taken only a part of the last line, as a full disk can */
+    int fd = atomic_load_explicit(&out_fd, memory_order_relaxed);
+    if (fd < 0) /* log_set_fd has turned the log off */
+        return 0;
+
+    size_t written_bytes = 0;
+    if (!atomic_load(&is_line_cut) || write_once(fd, "\n", 1) == 1) {
+        written_bytes = write_once(fd, text, len);
+        atomic_store(&is_line_cut, written_bytes > 0 && text[written_bytes - 1] != '\n');
+    }
+
+    uint64_t refused = 0;
+    for (size_t i = written_bytes; i < len; i++)
+        refused += text[i] == '\n';
+    return refused;
+}
+
+static void count_dropped(uint64_t lines)
+{
+    atomic_fetch_add(&dropped_lines, lines);
+    atomic_fetch_add(&unreported_lines, lines);
+}
+
+/* Writes a warning with the number of lines dropped since the last warning that stderr has taken, if there are any. */
+static void report_dropped(void)
+{
+    uint64_t lines = atomic_exchange(&unreported_lines, 0);
+    if (lines == 0)
+        return;
+
+    char time[CLOCK_TEXT_SIZE], fields[48], text[LOG_LINE_MAX];
+    clock_format(clock_wall_ms(), time);
+    snprintf(fields, sizeof(fields), " lines=%" PRIu64, lines);
+    struct event event = {time, "warn", "sys", "log lines were dropped because stderr is blocked", fields};
+    if (try_lines(text, format_event(&event, text)) > 0)
+        atomic_fetch_add(&unreported_lines, lines);
+}
+
+/* Writes whole lines to stderr, and counts those that it does not take as dropped. */
+static void write_lines(const char *text, size_t len)
+{
+    report_dropped();
+    count_dropped(try_lines(text, len));
 }
 
 /* The writer thread and the lines that wait for it. A write to a full pipe or a hung disk cannot be interrupted. So
@@ -575,7 +627,7 @@ static void send_line(const char *text, size_t len, bool waits)
         wait_written_or_mark_stuck();
 
     if (writer.is_stuck) {
-        atomic_fetch_add(&dropped_lines, 1);
+        count_dropped(1);
         mutex_unlock(&writer.lock);
         return;
     }
@@ -624,18 +676,6 @@ void log_stop_writer(void)
         thread_join(&writer.thread);
 }
 
-/* Formats a line as text or JSON. Returns its length, with the newline. */
-static size_t format_event(const struct event *event, char ret_text[LOG_LINE_MAX])
-{
-    struct log_line line = {ret_text, ret_text + LOG_LINE_MAX - 1};
-    if (atomic_load_explicit(&chosen_format, memory_order_relaxed) == LOG_FORMAT_JSON)
-        line_put_json(&line, event);
-    else
-        line_put_plain(&line, event);
-    *line.at++ = '\n';
-    return (size_t)(line.at - ret_text);
-}
-
 static void write_event(const struct event *event)
 {
     char text[LOG_LINE_MAX];
@@ -646,31 +686,7 @@ void log_write_crash(const char *sentence, const char *fields)
 {
     char time[CLOCK_TEXT_SIZE], text[LOG_LINE_MAX];
     clock_format(clock_wall_ms(), time);
-    write_lines(text, format_event(&(struct event){time, "error", "crash", sentence, fields}, text));
-}
-
-/* Writes a warning with the number of lines dropped since the last such warning, if there are any. log_write calls
- * it before each line. */
-static void report_dropped(const char *time)
-{
-    mutex_lock(&writer.lock);
-    bool is_stuck = writer.is_stuck; /* if stderr is blocked, the report would be dropped too */
-    mutex_unlock(&writer.lock);
-
-    /* Both counts only grow. Read in this order, `reported` cannot exceed dropped_now. */
-    uint64_t reported = atomic_load(&reported_dropped_lines);
-    uint64_t dropped_now = atomic_load(&dropped_lines);
-    if (is_stuck || dropped_now == reported)
-        return;
-
-    /* If several threads get here, only the one whose exchange succeeds writes the report. */
-    if (!atomic_compare_exchange_strong(&reported_dropped_lines, &reported, dropped_now))
-        return;
-
-    char fields[48];
-    snprintf(fields, sizeof(fields), " lines=%" PRIu64, dropped_now - reported);
-    struct event event = {time, "warn", "sys", "log lines were dropped because stderr is blocked", fields};
-    write_event(&event);
+    (void)try_lines(text, format_event(&(struct event){time, "error", "crash", sentence, fields}, text));
 }
 
 void log_write(enum log_level level, const char *module, uint64_t suppressed, const char *sentence, const char *format,
@@ -697,7 +713,6 @@ void log_write(enum log_level level, const char *module, uint64_t suppressed, co
 
     char time[CLOCK_TEXT_SIZE];
     clock_format(clock_wall_ms(), time);
-    report_dropped(time);
     struct event event = {time, log_level_name(level), module, sentence, fields};
     write_event(&event);
 

@@ -3,9 +3,11 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -413,6 +415,36 @@ START_TEST(dropped_lines_are_counted)
 }
 END_TEST
 
+/* A limit on the size of files stands for the full disk. It cuts the first line after its time. */
+START_TEST(lines_that_a_full_disk_refuses_are_all_reported)
+{
+    enum { TIME_BYTES = 25 };
+    struct rlimit usual;
+    start(LOG_FORMAT_TEXT);
+    ck_assert_int_eq(getrlimit(RLIMIT_FSIZE, &usual), 0);
+    uint64_t dropped_before = log_dropped();
+
+    /* An assertion writes to a file too, so there is none under the limit. */
+    sighandler_t handler = signal(SIGXFSZ, SIG_IGN);
+    int failed = setrlimit(RLIMIT_FSIZE, &(struct rlimit){TIME_BYTES, usual.rlim_max});
+    for (int i = 0; i < 10; i++)
+        log_info("audit", "a change");
+    failed |= setrlimit(RLIMIT_FSIZE, &usual);
+    signal(SIGXFSZ, handler);
+    ck_assert_int_eq(failed, 0);
+
+    log_info("audit", "works again");
+    ck_assert_uint_eq(log_dropped() - dropped_before, 10);
+    const char *at = after_time(written());
+    ck_assert_int_eq(*at, '\n');
+    const char *report = "warn sys: log lines were dropped because stderr is blocked lines=10\n";
+    at = after_time(at + 1);
+    ck_assert_mem_eq(at, report, strlen(report));
+    ck_assert_str_eq(after_time(at + strlen(report)), "info audit: works again\n");
+    stop();
+}
+END_TEST
+
 /* Returns a pipe for the log that is full, and so blocks the writer. */
 static void log_to_full_pipe(int ends[2])
 {
@@ -539,6 +571,6 @@ Suite *suite_log(void)
                       values_are_quoted_if_necessary, control_characters_and_long_lines, json_lines,
                       malformed_fields_give_valid_json, random_fields_give_valid_json, repeats_are_counted,
                       suppressed_lines_are_reported, general_level_does_not_silence_audit, dropped_lines_are_counted,
-                      audit_lines_do_not_wait_for_the_writer, queued_lines_are_written_before_an_error_and_at_the_stop,
-                      threads_do_not_mix_lines);
+                      lines_that_a_full_disk_refuses_are_all_reported, audit_lines_do_not_wait_for_the_writer,
+                      queued_lines_are_written_before_an_error_and_at_the_stop, threads_do_not_mix_lines);
 }
