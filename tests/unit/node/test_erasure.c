@@ -173,6 +173,38 @@ START_TEST(small_deletes_are_spots_unless_a_retention_limit_made_them)
 }
 END_TEST
 
+/* The delete is purged as a spot before its channel is forgotten, so only its tombstone has to go. _i: with `erase`. */
+START_TEST(a_forgotten_channel_takes_the_tombstones_of_earlier_spots)
+{
+    raft_index spot;
+    struct world *world = world_with_other_delete(&spot);
+    struct node *node = world_node(world, NODE);
+    run_routine_purge(world);
+    ck_assert(proof_of(world, spot).is_purged);
+
+    struct purge_part part = {.before = *purged_index_load(&node->groups[SLOT]),
+                              .scope = _i == 1 ? PURGE_ERASURES : PURGE_ALL};
+    const struct bytes user = bytes_of_string("bob");
+    const struct command forget = {
+        .kind = COMMAND_FORGET,
+        .flags = _i == 1 ? COMMAND_ERASE : 0,
+        .forget = {.channel = test_channel("other"), .planned_at = spot, .users = &user, .users_count = 1}};
+    part.target = commit(world, command_encode(&forget));
+
+    struct store_purge purge = {0}, tombstone = {0};
+    purge_add_keys(node->store, node->msg, &part, /* max */ 100, &purge);
+    store_purge_add_messages(&tombstone, SLOT, test_channel("other"), (struct range){1, 1});
+    bool is_taken = false;
+    for (const struct store_purge_range *range = purge.ranges; range < purge.ranges + purge.ranges_count; range++)
+        is_taken |= !range->is_spot && bytes_compare(range->start, tombstone.ranges[0].start) <= 0 &&
+                    bytes_compare(range->end, tombstone.ranges[0].end) >= 0;
+    ck_assert(is_taken);
+    store_purge_done(&purge);
+    store_purge_done(&tombstone);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(too_many_range_tombstones_start_the_routine_purge)
 {
     raft_index other_delete;
@@ -255,6 +287,7 @@ Suite *suite_erasure(void)
     tcase_set_timeout(loops, 60);
     tcase_add_loop_test(loops, an_erasure_with_too_many_channels_takes_the_whole_slot, 0, 4);
     tcase_add_loop_test(loops, small_deletes_are_spots_unless_a_retention_limit_made_them, 0, 4);
+    tcase_add_loop_test(loops, a_forgotten_channel_takes_the_tombstones_of_earlier_spots, 0, 2);
     suite_add_tcase(suite, loops);
     return suite;
 }
