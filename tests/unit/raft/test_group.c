@@ -655,7 +655,7 @@ END_TEST
 START_TEST(a_leaving_leader_replaces_a_target_that_has_become_unwilling)
 {
     start_three_led_by_1();
-    raft_may_lead(raft_of(2), RAFT_LEAD_LAST, DISK_FREE_MB);
+    raft_may_lead(raft_of(2), RAFT_LEAD_NO, DISK_FREE_MB);
     ck_assert_int_eq(raft_transfer(raft_of(1), 2), OK); /* node 1 does not know it yet */
     raft_may_lead(raft_of(1), RAFT_LEAD_NO, DISK_FREE_MB);
     for (int i = 0; i < ELECTION_TICKS / 2; i++)
