@@ -21,7 +21,7 @@ import tempfile
 import time
 import urllib.parse
 
-from tests.lib import ROOT, Skip, ask, check, elapse, equal, free_port, retry, spent, stays
+from tests.lib import ROOT, Skip, ask, check, elapse, equal, free_port, retry, stays
 from tests.system.guides.run import faults_by_section, read_page, run_script
 
 from . import pods
@@ -531,7 +531,6 @@ def restarts_as_a_whole(one):
     one.check_equal()
     one.send_round(NODES, 50, 2)
     one.check_equal()
-    return f"stopped in {spent:.1f} s"
 
 
 def lethectl_works_inside(one):
