@@ -86,7 +86,7 @@ class Behind:
     def is_collected(self):
         """Collects the delete logs. A slot that the absent node led may have no leader yet."""
         failed = self.cluster.admin("/v1/admin/delete-log:collect", {"force_floor": True}, among=self.staying)["failed"]
-        expect(all(f["code"] == "no_leader" for f in failed), f"the collection failed: {failed}")
+        expect(all(f["status"] in (503, 504) for f in failed), f"the collection failed: {failed}")
         return not failed
 
     def is_compacted(self):

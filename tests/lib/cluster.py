@@ -215,14 +215,15 @@ class Cluster:
                 return records
 
     def admin(self, path, body, wanted=(200, 202), timeout=PATIENCE, among=None):
-        """Sends an admin request to one node after the other until one of them executes it."""
+        """Sends an admin request to one node after the other until one of them executes it. Repeats one for all slots
+        if it has met a transfer of leadership."""
 
         def executed():
             last = "no node runs"
             for node in self.awake(among):
                 try:
                     last = node.ask("POST", path, body, timeout=node.probe_timeout())
-                    if last.status in wanted:
+                    if last.status in wanted and b'"code":"transferring"' not in last.body:
                         return last
                 except NO_REPLY as problem:
                     last = problem

@@ -111,7 +111,7 @@ class Story:
         self.node = node.start(preload.wrapper).wait_ready(PATIENCE)
 
     def load(self, text):
-        flags = "-o", "json", "--batch", str(self.random.choice([1, 7, 500]))
+        flags = "--adjust-times", "-o", "json", "--batch", str(self.random.choice([1, 7, 500]))
         foreseen, counts = (
             json.loads(ctl(self.node, "import", *flags, *more, text=text)) | {"elapsed_ms": 0}
             for more in (["--dry-run"], [])
