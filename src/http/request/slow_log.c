@@ -78,7 +78,8 @@ static void write_line(const struct request *req, enum timing_step cause, enum e
     if (!log_is_on(LOG_LEVEL_INFO, "request") || !admit_line(&limits[cause], now_us, &left_out))
         return;
 
-    const char *code = req->status == 0 && err == OK ? "none" : err_slug(err == OK ? req->err : err);
+    enum err shown = err == OK ? req->err : err;
+    const char *code = req->status == 0 && err == OK ? "none" : err_slug(shown);
     struct buf steps = BUF_INIT;
     append_steps(req, &steps);
     log_write(LOG_LEVEL_INFO, "request", left_out, err == OK ? "slow" : "failed",
