@@ -8,9 +8,8 @@ import json
 import re
 import socket
 import threading
-import time
 
-from tests.lib import PATIENCE, faults, wait_job, wait_until
+from tests.lib import PATIENCE, elapse, faults, wait_job, wait_until
 from tests.lib.context import expect
 
 TITLE = "the log names the cause of a slow or failed request"
@@ -97,7 +96,7 @@ def clients_give_up(cluster):
     leader.pause()
     requests = [("GET", ROOM + ":tail"), ("GET", "/v1/channels"), ("POST", "/v1/messages:count", {"all": True})]
     begun = [begin(follower, *request) for request in requests]
-    time.sleep(0.4)
+    elapse(0.4)
     for _, link in begun:
         link.close()
     timer = threading.Timer(0.4, leader.resume)
