@@ -141,7 +141,8 @@ class Story:
             f"{room}/messages/{self.first(room) + 3}",
             {"payload": "edited", "expected_version": 1, "operator": "dpo", "reason": "asked"},
         )
-        self.ask("PUT", limited + "/retention", {"max_messages": 2, "max_bytes": 1 << 20, "max_age": "36500d"})
+        limits = {"max_messages": 2, "max_bytes": 1 << 20, "max_age": "36500d", "override_rules": True}
+        self.ask("PUT", limited + "/retention", limits)
         self.ask("PUT", f"/v1/admin/holds/{tag}", {"channel_type": 4, "channel_prefix": tag, "reason": "lawsuit"})
         self.ask(
             "PUT",
@@ -157,6 +158,13 @@ class Story:
         feed = Feed(self.node, self.ask("PUT", consumer, wanted)["cursor"], urlencode(wanted) + "&")
         self.ask("PUT", consumer, {**wanted, "cursor": feed.state["cursor"]})
         wait_until(lambda: self.count(limited) == 2, PATIENCE, "the limit applies")
+
+    def delete_recent(self, tag):
+        """A job with `since`."""
+        sender = {"from_uid": f"{tag}-sam"}
+        old = {"payload": "stays", "timestamp": 1600000000000}
+        self.fill(f"{tag}-spam", old | sender, {"payload": "gone"} | sender)
+        self.paths += ["/v1/jobs/" + self.job("/v1/messages:delete", sender | {"since": 1601000000000})["id"]]
 
     def expire(self):
         path = self.fill("short", "stays", {"payload": "gone", "ttl": "1s"}, {"payload": "gone", "ttl": "1s"})
@@ -246,6 +254,7 @@ def first_life(site, story, out, sample):
     story.store("b")
     lethectl(story.node, "backup", "--file", os.path.join(out, "backup"))
     story.change("b")  # only the differential backup has this
+    story.delete_recent("b")
     lethectl(story.node, "backup", "--base", os.path.join(out, "backup"), "--file", os.path.join(out, "differential"))
     story.node.stop()
 
@@ -286,15 +295,23 @@ def second_life(site, story, cluster, out, sample):
 
     name = next(name for name in (f"certified-{i}" for i in range(99)) if slot_of(name, SLOTS) == 0)
     path = story.fill(name, "stays", "gone", "gone before an edit", {"payload": "gone", "from_uid": "eve"})
+    story.fill(name, {"payload": "gone", "from_uid": "sam"})
     first = story.first(path)
     deleted = story.ask("DELETE", f"{path}/messages/{first + 1}?erase=1&operator=dpo&reason=asked")
     edited = story.ask(
         "PUT", f"{path}/messages/{first + 2}", {"payload": "edited", "expected_version": 1, "erase": True}
     )
     job = story.job("/v1/messages:delete", {"from_uid": "eve", "erase": True})
-    for kind, name in (("delete", deleted["delete_id"]), ("edit", edited["delete_id"]), ("job", job["id"])):
+    period = story.job("/v1/messages:delete", {"from_uid": "sam", "since": 1601000000000, "erase": True})
+    ids = {"delete": deleted["delete_id"], "edit": edited["delete_id"], "job": job["id"], "period": period["id"]}
+    for kind, name in ids.items():
         story.certificate(name, os.path.join(out, f"certificate-{kind}.json"))
-    sample["certificates"] = {"delete": [], "edit": [], "job": ["--from-uid", "eve", "--salt", job["salt"]]}
+    sample["certificates"] = {
+        "delete": [],
+        "edit": [],
+        "job": ["--from-uid", "eve", "--salt", job["salt"]],
+        "period": ["--from-uid", "sam", "--since", "1601000000000", "--salt", period["salt"]],
+    }
     with open(os.path.join(out, "keys.txt"), "w", encoding="utf-8") as file:
         file.write(lethectl(one, "key", "list"))
     erase_beside_a_delete(site, story)
@@ -311,6 +328,7 @@ def second_life(site, story, cluster, out, sample):
     story.change("e")
     story.store("f")
     story.change("f")
+    story.delete_recent("f")
     story.expire()
     story.lose_sender("left")
     sweep(cluster)

@@ -62,6 +62,11 @@ def changed(contract, place, value):
 
 
 def comparison_finds_breaks(contract):
+    # The examples must not depend on which operations are stable today.
+    contract = copy.deepcopy(contract)
+    for operation in (one for path in contract["paths"].values() for one in path.values() if "x-stability" in one):
+        del operation["x-stability"]
+
     for place, value, words in BREAKS:
         found = broken_promises(contract, changed(contract, place, value))
         check(any(words in one for one in found), place, words, found[:5])
