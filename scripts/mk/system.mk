@@ -24,6 +24,7 @@ certificates-check: all ## check true and forged certificates with lethectl and 
 
 .PHONY: year
 year: all cluster-tools ## live a year of a cluster with everything on, in about 20 minutes (SEED= DAYS=)
+	$(Q)scripts/install-deps build test test-all
 	$(Q)$(RUN_SUITE).system.year.run $(CLUSTER_SEED) $(if $(DAYS),--days $(DAYS))
 
 .PHONY: recovery-check
