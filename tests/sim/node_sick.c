@@ -287,7 +287,7 @@ enum step verb_sick(struct world *world, const struct words *words)
 enum {
     HOT_MS = 12000,
     CLIENTS = 4,
-    UPLINK_BYTES_PER_MS = 1400,
+    UPLINK_BYTES_PER_MS = 6250, /* 50 Mbit/s, the slowest link for which docs/limits.md promises this */
     CPU_US_PER_BYTE = 2,
     QUOTA_US_PER_MS = 200,
     QUOTA_SAVED_US = 40000, /* a machine saves no more of the quota that it has not used */
@@ -307,7 +307,7 @@ struct load {
 /* Each client sends its next message when the last one has been answered. */
 static void send_next(struct world *world, struct load *load)
 {
-    static const unsigned sizes[RESOURCES] = {[NETWORK] = 32 << 10, [CPU] = 4 << 10, [DISK] = 100};
+    static const unsigned sizes[RESOURCES] = {[NETWORK] = 144 << 10, [CPU] = 4 << 10, [DISK] = 100};
     struct clients *clients = world->sim->clients;
     struct machine *machine = &world->machines[load->node];
     for (size_t i = 0; i < CLIENTS && machine_is_live(machine); i++) {
