@@ -31,9 +31,7 @@ def wait_for_compactions(cluster, node):
 
     def have_ended():
         expect(node.is_running(), "the node has ended")
-        running = cluster.metric(node, "rocksdb_running_compactions")
-        expect(cluster.metric(node, "rocksdb_background_errors") == 0, "a compaction has failed")
-        return running == 0
+        return cluster.metric(node, "rocksdb_running_compactions") == 0
 
     wait_until(have_ended, 5 * PATIENCE, "the compactions end", pause=0.5, ignore=NO_REPLY)
 
@@ -43,15 +41,29 @@ def run(context):
     disk = faults.SmallDisk(context, node.data_dir, 2700)
     disk.fill(900 * MIB)
     node.start().wait_ready()
-    # A usual compaction needs 512 MiB and the reserve. 520 is too little for it, and 700 is enough even after a flush.
-    # Each round with 520 adds about 380 MiB to level 0, so three of them make its compaction far larger than 700.
-    for free in (520, 520, 520, 700):
+
+    def fill():
         send_until_full(node)
         elapse(4)
         wait_for_compactions(cluster, node)
-        os.truncate(disk.balloon, os.path.getsize(disk.balloon) + disk.free_bytes() - free * MIB)
+
+    def enlarge(free_mib):
+        os.truncate(disk.balloon, os.path.getsize(disk.balloon) + disk.free_bytes() - free_mib * MIB)
         elapse(2)
-    stays(lambda: cluster.metric(node, "rocksdb_background_errors") == 0, 15, "no compaction fails")
+
+    # At first compactions are on, and the sends may take the space of one that has begun. That does no harm.
+    fill()
+    errors = cluster.metric(node, "rocksdb_background_errors")
+
+    # A usual compaction needs 512 MiB and the reserve. 520 is too little for it, and 700 is enough even after a flush.
+    # Each round with 520 adds about 380 MiB to level 0, so three of them make its compaction far larger than 700.
+    for _ in range(3):
+        enlarge(520)
+        fill()
+    enlarge(700)
+    stays(node.is_running, 15, "the node runs")
     wait_for_compactions(cluster, node)
+    expect(cluster.metric(node, "rocksdb_background_errors") == errors, "a compaction has failed")
+
     tables = cluster.metric(node, "rocksdb_live_sst_bytes")
     expect(tables > disk.free_bytes(), f"a compaction of all {tables:.0f} bytes fits, so nothing was tested")

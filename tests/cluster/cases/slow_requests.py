@@ -93,6 +93,8 @@ def begin(node, method, target, body=None):
 def clients_give_up(cluster):
     """They hang up while their requests wait for a paused leader."""
     leader, follower = roles(cluster)
+    follower.stop()  # it must forget the last pause, because two slow pings in a row mean a slow link
+    follower.start().wait_ready()
     leader.pause()
     requests = [("GET", ROOM + ":tail"), ("GET", "/v1/channels"), ("POST", "/v1/messages:count", {"all": True})]
     begun = [begin(follower, *request) for request in requests]
