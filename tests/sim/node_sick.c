@@ -169,6 +169,16 @@ static uint64_t delay_of(const struct sickness *sickness)
     return sickness->freeze_ms != 0 ? UINT64_MAX : sickness->syncs_ms + 2 * sickness->reads_ms + sickness->pings_ms;
 }
 
+/* Returns how often a request to a slower node may meet its delay. A run can limit the unapplied entries to a few,
+ * which no option does. A follower then needs several batches for one burst of entries. */
+static uint64_t waits_max(const struct world *world)
+{
+    struct raft_options usual;
+    raft_options_init(&usual, 0, 1, 1);
+    bool has_small_batches = world->options.limits->unapplied_max_entries < usual.unapplied_max_entries;
+    return has_small_batches ? 4 * WAITS_MAX : WAITS_MAX;
+}
+
 /* Checks the requests from number `first` on. Those that are still open have only just begun. */
 static void check_requests(struct world *world, const struct sickness *sickness, uint32_t first)
 {
@@ -177,7 +187,7 @@ static void check_requests(struct world *world, const struct sickness *sickness,
     for (uint32_t i = first; i < clients->count; i++) {
         const struct op *op = clients->ops[i];
         uint64_t took_ms = ((op->is_open ? world->now_us : op->ended_us) - op->began_us) / 1000;
-        uint64_t own_ms = is_only_slower && op->node == sickness->node ? WAITS_MAX * delay_of(sickness) : 0;
+        uint64_t own_ms = is_only_slower && op->node == sickness->node ? waits_max(world) * delay_of(sickness) : 0;
         if (took_ms > QUICK_MS + own_ms || (!op->is_open && op->err != OK))
             world_fail(world, "I114: a request to node %llu for slot %u takes %llu ms, and ends with %s", LLU(op->node),
                        op->slot, LLU(took_ms), op->is_open ? "nothing yet" : err_slug(op->err));
