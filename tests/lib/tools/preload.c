@@ -76,8 +76,10 @@ static int lack_of_space(void)
 /* The daemon overwrites its own files with pwrite, and RocksDB appends with write. The log is spared. */
 ssize_t write(int file, const void *data, size_t len)
 {
+    /* Not fstat: ThreadSanitizer would see this use of RocksDB's file, but not its close, and report the next owner. */
     struct stat status;
-    bool is_data = file > STDERR_FILENO && fstat(file, &status) == 0 && S_ISREG(status.st_mode) && status.st_nlink > 0;
+    bool has_status = file > STDERR_FILENO && syscall(SYS_fstat, file, &status) == 0;
+    bool is_data = has_status && S_ISREG(status.st_mode) && status.st_nlink > 0;
     bool needs_blocks = is_data && (uint64_t)status.st_size + len > (uint64_t)status.st_blocks * 512;
     int error = needs_blocks ? lack_of_space() : 0;
     return error != 0 ? refused(error) : syscall(SYS_write, file, data, len);
