@@ -114,7 +114,7 @@ def pods_start_in_any_order(one):
         retry(lambda p=pod: one.probe(p, "startupProbe") and one.probe(p, "livenessProbe"), PATIENCE, f"{pod} is alive")
         check(not one.probe(pod, "readinessProbe"), f"{pod} is ready")
     text = one.sh(apply + rest)
-    check("3: 3 ready" in text, text)
+    check("Serving. All 3 nodes are healthy." in text, text)
     log = docker("logs", one.container("lethe-0"))
     check("suspicious" not in log and "other users" not in log and "total_mib=512" in log, log)
 
