@@ -68,11 +68,17 @@ static uint64_t log_bound(struct machine *machine)
     return 2 * entries_bytes + SPARE_LOG_BYTES + largest;
 }
 
-static bool has_late_disk(struct machine *machine, struct why *why)
+static uint64_t log_bytes(const struct machine *machine)
 {
-    uint64_t bytes = 0, bound = log_bound(machine);
+    uint64_t bytes = 0;
     for (uint32_t i = 0; i < machine->disk->logs_count; i++)
         bytes += machine->disk->logs[i]->now.len;
+    return bytes;
+}
+
+static bool has_late_disk(struct machine *machine, struct why *why)
+{
+    uint64_t bytes = log_bytes(machine), bound = log_bound(machine);
     if (bytes > bound)
         return late(why, "I55: the Raft log of node %llu has %llu bytes, not %llu", LLU(machine->id), LLU(bytes),
                     LLU(bound));
@@ -271,12 +277,25 @@ static void break_links_of_jobs(struct world *world)
         world_report_gone(world, id);
 }
 
+/* Returns how long a purge needs to copy the largest Raft log. It copies 16 files (raftlog_renew), and then pauses.
+ * That is 256 MiB on a real node. But simulated files are a thousand times smaller, and the messages of `hot` are not.
+ * Without those, the result is usually 0. */
+static uint64_t log_copy_ms(const struct world *world)
+{
+    uint64_t bytes = 0;
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (machine_is_live(&world->machines[id]))
+            bytes = MAX(bytes, log_bytes(&world->machines[id]));
+    return bytes / (16 * MEMLOG_MOST_BYTES) * NODE_PURGE_WAIT_MS;
+}
+
 enum step wait_done(struct world *world)
 {
     struct why why = {0};
+    uint64_t limit_ms = DONE_MS + log_copy_ms(world);
     break_links_of_jobs(world);
     for (uint64_t waited_ms = 0; has_late_work(world, &why); waited_ms += LOOK_MS) {
-        if (waited_ms >= DONE_MS)
+        if (waited_ms >= limit_ms)
             return step_fail(world, "%s", why.text);
         if (!world_run(world, LOOK_MS) || !world_restart_all(world))
             return STEP_FAILED;
