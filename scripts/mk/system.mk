@@ -23,8 +23,9 @@ certificates-check: all ## check true and forged certificates with lethectl and 
 	$(Q)$(RUN_SUITE).system.certificates.run $(T)
 
 .PHONY: year
-year: all cluster-tools ## live a year of a cluster with everything on, in about 20 minutes (SEED= DAYS=)
+year: ## live a year of a cluster with everything on, in about 20 minutes (SEED= DAYS=)
 	$(Q)scripts/install-deps build test test-all
+	$(Q)$(MAKE) --no-print-directory -j$(JOBS) all cluster-tools
 	$(Q)$(RUN_SUITE).system.year.run $(CLUSTER_SEED) $(if $(DAYS),--days $(DAYS))
 
 .PHONY: recovery-check
