@@ -2,6 +2,8 @@
 // The TypeScript client in the programs that hold it. Arguments: its module, the address of a node, and a free port.
 // The program must end by itself: a closed stream leaves no timer and no request behind.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
 
 const { Client } = await import(process.argv[2]);
 const server = process.argv[3];
@@ -78,6 +80,25 @@ const tests = {
     await assert.rejects(client.send("9/abort", "b", { ...ann, signal }), { name: "AbortError" });
     await assert.rejects(all(client.history("9/abort", { signal })), { name: "AbortError" });
     assert.equal((await all(client.history("9/abort"))).length, 1);
+  },
+
+  async "a timeout holds with a fetch that loses its signal"() {
+    const deafFetch = (url, init) => fetch(url, { ...init, signal: undefined });
+    const stalling = createServer().listen(0, "127.0.0.1");
+    await once(stalling, "listening");
+    const client = new Client(`127.0.0.1:${stalling.address().port}`, { fetch: deafFetch, timeout: 1000, retryFor: 0 });
+
+    // The reply stalls in its body, or before its headers. Its connection must be freed in both cases.
+    for (const isLate of [false, true]) {
+      const failure = assert.rejects(client.channel("9/a"), { name: "Unavailable", message: /timeout/ });
+      const [{ socket }, response] = await once(stalling, "request");
+      const closed = new Promise((resolve) => socket.on("close", resolve));
+      if (isLate) await failure;
+      response.write("{");
+      await Promise.all([failure, closed]);
+    }
+    stalling.close();
+    stalling.closeAllConnections();
   },
 
   async "a delete during scrolling reaches the page"() {

@@ -6,7 +6,7 @@ import type { ClientOptions } from "./options.js";
 import { type Members, milliseconds, only } from "./parameters.js";
 import { type Json, fromJson, hasLoneSurrogate, toJson } from "./payloads.js";
 import type { Problem } from "./shapes.js";
-import { checkSignal, now, onAbort, sleep } from "./waiting.js";
+import { abortable, checkSignal, now, onAbort, sleep } from "./waiting.js";
 
 /** How long a node is asked to hold one request. */
 export const MAX_WAIT = 20_000;
@@ -105,25 +105,31 @@ function failureOf({ status, headers }: Response, text: string): LetheError | Fa
   return new Failed(problem, isUnknown, 1000 * Number(headers.get("Retry-After")) || 0);
 }
 
+/** For the failure of a request that was given up. */
+function ignore(): void {}
+
 /** Yields the text of a reply as it arrives. The `fetch` of React Native has no `body`, and gives it all at the end. */
-async function* partsOf(response: Response): AsyncGenerator<string> {
+async function* partsOf(response: Response, signal: AbortSignal): AsyncGenerator<string> {
   if (!response.body?.getReader) {
-    yield await response.text();
+    yield await abortable(response.text(), signal);
     return;
   }
   const reader = response.body.getReader();
   const decoder = new TextDecoder();
-  for (let part = await reader.read(); !part.done; part = await reader.read()) {
-    yield decoder.decode(part.value, { stream: true });
+  const read = () => abortable(reader.read(), signal);
+  try {
+    for (let part = await read(); !part.done; part = await read()) yield decoder.decode(part.value, { stream: true });
+  } finally {
+    reader.cancel().catch(ignore); // frees the connection
   }
 }
 
-async function readReply(call: Call, response: Response, onPart: () => void): Promise<Reply> {
+async function readReply(call: Call, response: Response, signal: AbortSignal, onPart: () => void): Promise<Reply> {
   const isLastLine = response.ok ? call.isLastLine : undefined;
   const items = [];
   let size = 0;
   let text = "";
-  for await (const part of partsOf(response)) {
+  for await (const part of partsOf(response, signal)) {
     onPart();
     text += part;
     if (!isLastLine) continue;
@@ -301,13 +307,13 @@ export class Transport {
     const control = new AbortController();
     const timer = setTimeout(() => control.abort(), QUESTION_TIME);
     const call = { method: "OPTIONS", path: CHANNEL_PATH.exec(path)![0], signal: undefined };
-    const send = this.ownFetch ?? fetch;
     try {
-      const response = await send(this.servers[node] + call.path, this.initOf(call, undefined, control.signal));
+      const init = this.initOf(call, undefined, control.signal);
+      const response = await this.send(this.servers[node] + call.path, init, control.signal);
       const leader = digitsIn(response.headers, "Lethe-Leader");
       const works = this.leaders.identify(node, response);
       if (works && inquiry && this.leaders.mayJudge(node, inquiry.node)) inquiry.take(node, { leader, askedAt });
-      await response.text(); // frees the connection
+      await abortable(response.text(), control.signal); // frees the connection
     } catch {
       // A failure shows as the lack of an answer.
     } finally {
@@ -336,14 +342,13 @@ export class Transport {
       timer = setTimeout(() => control.abort(), this.timeout + Math.max(call.wait ?? 0, 0) + (call.silence ?? 0));
     };
     const withdraw = onAbort(call.signal, () => control.abort());
-    const send = this.ownFetch ?? fetch; // a browser refuses `fetch` as the method of another object
     const watching = watch && setInterval(() => this.look(watch, control), TICK);
     let isRead = false;
     try {
       restartTimer();
-      const response = await send(url, init);
+      const response = await this.send(url, init, control.signal);
       this.leaders.learn(node, call.path, response);
-      const reply = await readReply(call, response, restartTimer);
+      const reply = await readReply(call, response, control.signal, restartTimer);
       isRead = !call.isLastLine;
       return reply;
     } catch (error: any) {
@@ -355,6 +360,21 @@ export class Transport {
       clearInterval(watching);
       withdraw();
       if (!isRead) control.abort();
+    }
+  }
+
+  /**
+   * Calls `fetch`, but does not rely on it for an abort. That of Node.js 18 in Debian 12 ignores its signal after a
+   * garbage collection, so no timeout would end a request to a node that hangs.
+   */
+  private async send(url: string, init: RequestInit, signal: AbortSignal): Promise<Response> {
+    const send = this.ownFetch ?? fetch; // a browser refuses `fetch` as the method of another object
+    const pending = Promise.resolve(send(url, init));
+    try {
+      return await abortable(pending, signal);
+    } catch (error) {
+      pending.then((late) => late.body?.cancel()).catch(ignore); // frees the connection
+      throw error;
     }
   }
 

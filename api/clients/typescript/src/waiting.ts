@@ -43,6 +43,14 @@ export async function waitFor(promise: Promise<void>, signal?: AbortSignal, time
   checkSignal(signal);
 }
 
+/** Settles as the promise does. Rejects at once if the signal aborts first. */
+export function abortable<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const withdraw = onAbort(signal, () => reject(signal.reason));
+    promise.then(resolve, reject).then(withdraw);
+  });
+}
+
 export function sleep(duration: number, signal?: AbortSignal): Promise<void> {
   return waitFor(new Promise(() => {}), signal, duration);
 }
