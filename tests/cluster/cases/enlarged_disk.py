@@ -51,13 +51,17 @@ def run(context):
         os.truncate(disk.balloon, os.path.getsize(disk.balloon) + disk.free_bytes() - free_mib * MIB)
         elapse(2)
 
-    # At first compactions are on, and the sends may take the space of one that has begun. That does no harm.
+    # At first compactions are on, and the sends may take the space of one that has begun. RocksDB then retries it each
+    # second, and counts each retry as an error, until a flush switches compactions off. So the count begins only after
+    # a round of flushes with too little space. A usual compaction needs 512 MiB and the reserve, so 520 is too little.
+    fill()
+    enlarge(520)
     fill()
     errors = cluster.metric(node, "rocksdb_background_errors")
 
-    # A usual compaction needs 512 MiB and the reserve. 520 is too little for it, and 700 is enough even after a flush.
-    # Each round with 520 adds about 380 MiB to level 0, so three of them make its compaction far larger than 700.
-    for _ in range(3):
+    # 700 is enough for a usual compaction, even after a flush. But each round with 520 adds about 380 MiB to level 0,
+    # so three of them make its compaction far larger.
+    for _ in range(2):
         enlarge(520)
         fill()
     enlarge(700)
