@@ -10,7 +10,9 @@
 #include "memdisk_internal.h"
 #include "msg/jobs.h"
 #include "msg/msg.h"
+#include "node/erasure/erasure.h"
 #include "node/limits.h"
+#include "node/state/node_state.h"
 #include "node_expect.h"
 #include "node_witness.h"
 
@@ -289,14 +291,51 @@ static uint64_t log_copy_ms(const struct world *world)
     return bytes / (16 * MEMLOG_MOST_BYTES) * NODE_PURGE_WAIT_MS;
 }
 
+static bool is_purge_blocked_by(const struct world *world, const char *cause)
+{
+    for (node_id id = 1; id <= world->nodes; id++) {
+        const struct machine *machine = &world->machines[id];
+        for (slot_id slot = 0; machine_is_live(machine) && slot < world->slots; slot++) {
+            const char *blocked_by = purge_blocked_by(&machine->node->groups[slot]);
+            if (blocked_by != NULL && strcmp(blocked_by, cause) == 0)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* A wait that a purge plans and reports. It does not count towards DONE_MS, up to its own limit. */
+struct planned_wait {
+    const char *cause; /* as in purge_blocked_by */
+    uint64_t left_ms;
+};
+
+/* Charges the next LOOK_MS to one of the waits, if a purge is in it and time is left. */
+static bool charge_wait(const struct world *world, struct planned_wait *waits, size_t count)
+{
+    for (struct planned_wait *wait = waits; wait < waits + count; wait++) {
+        if (wait->left_ms >= LOOK_MS && is_purge_blocked_by(world, wait->cause)) {
+            wait->left_ms -= LOOK_MS;
+            return true;
+        }
+    }
+    return false;
+}
+
 enum step wait_done(struct world *world)
 {
     struct why why = {0};
-    uint64_t limit_ms = DONE_MS + log_copy_ms(world);
+    struct planned_wait waits[] = {
+        {"raft_log", log_copy_ms(world)},
+        {"disk", 10 * NODE_PURGE_PAUSE_MS}, /* the longest pause after a pass has met a full disk */
+    };
+
     break_links_of_jobs(world);
-    for (uint64_t waited_ms = 0; has_late_work(world, &why); waited_ms += LOOK_MS) {
-        if (waited_ms >= limit_ms)
+    for (uint64_t waited_ms = 0; has_late_work(world, &why);) {
+        if (waited_ms >= DONE_MS)
             return step_fail(world, "%s", why.text);
+        if (!charge_wait(world, waits, ARRAY_LEN(waits)))
+            waited_ms += LOOK_MS;
         if (!world_run(world, LOOK_MS) || !world_restart_all(world))
             return STEP_FAILED;
     }

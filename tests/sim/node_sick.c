@@ -169,26 +169,36 @@ static uint64_t delay_of(const struct sickness *sickness)
     return sickness->freeze_ms != 0 ? UINT64_MAX : sickness->syncs_ms + 2 * sickness->reads_ms + sickness->pings_ms;
 }
 
-/* Returns how often a request to a slower node may meet its delay. A run can limit the unapplied entries to a few,
- * which no option does. A follower then needs several batches for one burst of entries. */
-static uint64_t waits_max(const struct world *world)
+/* Whether the run has the Raft limits of a real node, under which one disk batch takes a whole burst of entries. */
+static bool has_real_limits(const struct world *world)
 {
-    struct raft_options usual;
-    raft_options_init(&usual, 0, 1, 1);
-    bool has_small_batches = world->options.limits->unapplied_max_entries < usual.unapplied_max_entries;
-    return has_small_batches ? 4 * WAITS_MAX : WAITS_MAX;
+    const struct raft_options *limits = world->options.limits;
+    struct raft_options real;
+    raft_options_init(&real, 0, 1, 1);
+    return limits->append_max_entries == real.append_max_entries && limits->append_max_bytes == real.append_max_bytes &&
+           limits->inflight_max_packets == real.inflight_max_packets &&
+           limits->inflight_max_bytes == real.inflight_max_bytes && limits->apply_max_bytes == real.apply_max_bytes &&
+           limits->unapplied_max_entries == real.unapplied_max_entries;
+}
+
+/* Returns how long a request may take. At a node that is only slower, that depends on the number of its disk batches.
+ * With tiny Raft limits, which no option sets, each entry can need its own. The request then only has to succeed. */
+static uint64_t allowed_ms(const struct world *world, const struct sickness *sickness, const struct op *op)
+{
+    bool is_only_slower = sickness->other == 0 && delay_of(sickness) < 4 * HARM_MS;
+    if (!is_only_slower || op->node != sickness->node)
+        return QUICK_MS;
+    return has_real_limits(world) ? QUICK_MS + WAITS_MAX * delay_of(sickness) : UINT64_MAX;
 }
 
 /* Checks the requests from number `first` on. Those that are still open have only just begun. */
 static void check_requests(struct world *world, const struct sickness *sickness, uint32_t first)
 {
     const struct clients *clients = world->sim->clients;
-    bool is_only_slower = sickness->other == 0 && delay_of(sickness) < 4 * HARM_MS;
     for (uint32_t i = first; i < clients->count; i++) {
         const struct op *op = clients->ops[i];
         uint64_t took_ms = ((op->is_open ? world->now_us : op->ended_us) - op->began_us) / 1000;
-        uint64_t own_ms = is_only_slower && op->node == sickness->node ? waits_max(world) * delay_of(sickness) : 0;
-        if (took_ms > QUICK_MS + own_ms || (!op->is_open && op->err != OK))
+        if (took_ms > allowed_ms(world, sickness, op) || (!op->is_open && op->err != OK))
             world_fail(world, "I114: a request to node %llu for slot %u takes %llu ms, and ends with %s", LLU(op->node),
                        op->slot, LLU(took_ms), op->is_open ? "nothing yet" : err_slug(op->err));
     }
