@@ -26,6 +26,13 @@ def wait_for_status(nodes, status, request, what):
         wait_until(lambda n=node: request(n)["status"] == status, PATIENCE, f"node {node.id} {what}")
 
 
+def wait_noticed(*nodes):
+    """Waits until the nodes know that their disk is full. An earlier send could be logged but not applied, and would
+    then block the reads of its slot (docs/limits.md)."""
+    for node in nodes:
+        wait_until(lambda n=node: "the disk is full" in n.log_text(1), PATIENCE, f"node {node.id} notices a full disk")
+
+
 def run(context):
     # With so many slots, an election writes more than fits into the last block of a file.
     cluster = context.cluster(3, slot_count=32, proxied=True, settings={"storage": STORAGE})
@@ -45,7 +52,7 @@ def run(context):
     wait_for_status([killed], 201, lambda node: client.append(node, CHANNEL), "accepts a send that one node misses")
 
     disk.fill(0)
-    wait_until(lambda: all("the disk is full" in n.log_text() for n in cluster.nodes), PATIENCE, "the nodes notice it")
+    wait_noticed(*cluster.nodes)
     killed.kill()
     cluster.proxy.heal()
     wait_for_status(others, 200, lambda node: client.read(node, CHANNEL), "reads under a new leader")

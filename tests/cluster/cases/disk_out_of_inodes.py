@@ -10,7 +10,7 @@ import subprocess
 from tests.lib import faults
 from tests.lib.context import expect
 
-from .disk_kept_full import CHANNEL, STORAGE, wait_for_status
+from .disk_kept_full import CHANNEL, STORAGE, wait_for_status, wait_noticed
 
 TITLE = "a disk runs out of inodes"
 CI_SECONDS = 5
@@ -35,7 +35,8 @@ def run(context):
     wait_for_status([node], 201, lambda n: client.append(n, CHANNEL), "accepts a send")
 
     take_inodes(other)
-    wait_for_status([node], 507, lambda n: client.append(n, CHANNEL), "refuses sends")
+    wait_noticed(node)
+    expect(client.append(node, CHANNEL)["status"] == 507, "a send is not refused")
     expect(client.read(node, CHANNEL)["status"] == 200, "a read fails")
     shutil.rmtree(other)
     wait_for_status([node], 201, lambda n: client.append(n, CHANNEL), "accepts sends again")
