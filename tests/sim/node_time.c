@@ -11,7 +11,7 @@
 #include "wire/members.h"
 
 enum {
-    HEARD_MS = 11100, /* an answer counts for 10 s, and a node judges once a second */
+    HEARD_MS = 11200, /* an answer counts for 10 s, and a node judges every 1,137 ms */
     JUMP_MS = 7 * 86400000,
     AGREE_SECONDS = 45
 };
