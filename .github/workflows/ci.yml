@@ -31,7 +31,7 @@ jobs:
       - run: make platform-check
   arm64:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
       - run: make arm64-check
