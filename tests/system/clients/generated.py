@@ -2,66 +2,64 @@
 """Generates Go clients from api/openapi.yaml with oapi-codegen and with ogen, and uses them with a running node.
 Skipped if Go or the modules of the generators are not available."""
 import contextlib
+import functools
 import os
 import pathlib
 import re
 import shutil
 import sys
 
-from tests.lib import BUILD, LETHECTL, ROOT, Daemon, Runner, Skip, equal, retry, run, tests_in
+from tests.lib import LETHECTL, ROOT, Daemon, Runner, equal, retry, run, tests_in
 from tests.lib.certificates import verdict
+from tests.lib.go import GoModule
 
-GO = shutil.which("go", path=os.environ["PATH"] + ":/usr/local/go/bin")
 GENERATORS = [
     "github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen@v2.9.0",
-    "github.com/ogen-go/ogen/cmd/ogen@v1.25.0",
+    "github.com/ogen-go/ogen/cmd/ogen@v1.27.0",
 ]
-RUNTIMES = ["github.com/oapi-codegen/runtime@v1.9.1", "go.opentelemetry.io/otel@v1.47.0"]  # used by the generated code
+RUNTIMES = ["github.com/oapi-codegen/runtime@v1.11.1", "go.opentelemetry.io/otel@v1.48.0"]  # for the generated code
 CONTRACT = os.path.join(ROOT, "api", "openapi.yaml")
-FOLDER = os.path.join(BUILD, "go-client")
 
 
-def go(*words, may_fail=False):
-    return run([GO, *words], 600, may_fail, FOLDER, GOTOOLCHAIN="local", GOFLAGS="-mod=mod")
+@functools.cache
+def module():
+    return GoModule("client")
 
 
 @contextlib.contextmanager
 def module_and_daemon():
-    if GO is None:
-        raise Skip("there is no Go compiler")
-    os.makedirs(os.path.join(FOLDER, "lethe"), exist_ok=True)
-    with open(os.path.join(FOLDER, "go.mod"), "w", encoding="utf-8") as file:
-        file.write("module client\n")
-    for command in (["get", "-tool", *GENERATORS], ["get", *RUNTIMES], ["mod", "download"]):
-        code, _, err = go(*command, may_fail=True)
-        if code != 0:
-            raise Skip(f"the modules are not available: {err.strip()[-300:]}")
-    shutil.copy(os.path.join(ROOT, "tests", "system", "clients", "round_trip.go"), FOLDER)
-    os.makedirs(os.path.join(FOLDER, "save"), exist_ok=True)
-    shutil.copy(os.path.join(ROOT, "tests", "system", "clients", "save_certificate.go"), os.path.join(FOLDER, "save"))
+    module().get("-tool", *GENERATORS)
+    module().get(*RUNTIMES)
+    for name in ("lethe", "save"):
+        (module().folder / name).mkdir(exist_ok=True)
+    sources = pathlib.Path(__file__).parent
+    shutil.copy(sources / "round_trip.go", module().folder)
+    shutil.copy(sources / "save_certificate.go", module().folder / "save")
     with Daemon() as daemon:
         yield daemon
 
 
 def test_oapi_codegen_generates_a_client(_daemon):
-    go("tool", "oapi-codegen", "-generate", "types,client", "-package", "lethe", "-o", "lethe/client.go", CONTRACT)
+    module().go(
+        "tool", "oapi-codegen", "-generate", "types,client", "-package", "lethe", "-o", "lethe/client.go", CONTRACT
+    )
 
 
 def test_ogen_generates_a_client(_daemon):
     """It has a method for every operation."""
-    go("tool", "ogen", "--target", "ogen", "--clean", CONTRACT)
+    module().go("tool", "ogen", "--target", "ogen", "--clean", CONTRACT)
     operations = re.findall(r"operationId: (\w+)", pathlib.Path(CONTRACT).read_text(encoding="utf-8"))
-    code = pathlib.Path(FOLDER, "ogen", "oas_client_gen.go").read_text(encoding="utf-8").lower()
+    code = (module().folder / "ogen" / "oas_client_gen.go").read_text(encoding="utf-8").lower()
     equal([name for name in operations if f"func (c *client) {name.lower()}(" not in code], [])
 
 
 def test_client_compiles(_daemon):
-    go("build", "-o", "round_trip", ".")
+    module().go("build", "-o", "round_trip", ".")
 
 
 def test_both_clients_keep_certificates_valid(daemon):
     """Each gets them as the types of the contract, and writes them as JSON again (save_certificate.go)."""
-    go("build", "-o", "save_certificate", "./save")
+    module().go("build", "-o", "save_certificate", "./save")
     for _ in range(2):
         daemon.insist("POST", "/v1/channels/2/proof/messages", {"payload": "x", "from_uid": "ann"}, expect=201)
     origin = {"erase": True, "reason": "L\u00f6schung <&> \u2028 \U0001f600"}
@@ -70,9 +68,9 @@ def test_both_clients_keep_certificates_valid(daemon):
     for path in (f"/v1/deletes/{delete_id}", f"/v1/jobs/{job_id}"):
         retry(lambda: daemon.ask("GET", f"{path}/certificate?wait=20s", expect=200), 180, "the certificate")
 
-    keys, saved = pathlib.Path(FOLDER, "keys.txt"), pathlib.Path(FOLDER, "certificate.json")
+    keys, saved = module().folder / "keys.txt", module().folder / "certificate.json"
     keys.write_text(run([LETHECTL, "key", "list", "--server", daemon.address])[1])
-    documents = run([os.path.join(FOLDER, "save_certificate"), f"http://{daemon.address}", delete_id, job_id])[1]
+    documents = run([module().folder / "save_certificate", f"http://{daemon.address}", delete_id, job_id])[1]
     equal(documents.count("\0"), 4)
     for document in documents.split("\0")[:-1]:
         saved.write_text(document, encoding="utf-8")
@@ -81,7 +79,7 @@ def test_both_clients_keep_certificates_valid(daemon):
 
 def test_round_trip(daemon):
     """The client sends, reads, deletes, lists deletes and gets an error."""
-    run([os.path.join(FOLDER, "round_trip"), f"http://{daemon.address}"], 600)
+    run([module().folder / "round_trip", f"http://{daemon.address}"], 600)
 
 
 if __name__ == "__main__":

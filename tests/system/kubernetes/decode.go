@@ -50,7 +50,7 @@ func decode(document string) error {
 
 func main() {
 	text, err := io.ReadAll(os.Stdin)
-	for _, document := range strings.Split(string(text), "\n---\n") {
+	for document := range strings.SplitSeq(string(text), "\n---\n") {
 		err = errors.Join(err, decode(document))
 	}
 	if err != nil {

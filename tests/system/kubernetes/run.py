@@ -4,35 +4,26 @@ Skipped if Go or the modules are not available. tests/system/docker/pods.py runs
 import contextlib
 import functools
 import json
-import os
 import pathlib
 import shutil
 import subprocess
 import sys
 
-from tests.lib import BUILD, ROOT, Runner, Skip, check, equal, run, tests_in
-from tests.system.clients.generated import GO
+from tests.lib import ROOT, Runner, check, equal, tests_in
+from tests.lib.go import GoModule
 
 MANIFESTS = pathlib.Path(ROOT, "conf", "kubernetes")
-MODULES = ("k8s.io/api@v0.36.6", "sigs.k8s.io/yaml@v1.6.0")
-FOLDER = pathlib.Path(BUILD, "kubernetes")
+MODULES = ("k8s.io/api@v0.38.0", "sigs.k8s.io/yaml@v1.6.0", "sigs.k8s.io/json@v0.0.0-20260909141634-11ed52e25bc5")
 
 
 @functools.cache
 def decoder():
-    if GO is None:
-        raise Skip("there is no Go compiler")
-    FOLDER.mkdir(parents=True, exist_ok=True)
-    (FOLDER / "go.mod").write_text("module decode\n", encoding="utf-8")
-    shutil.copy(os.path.join(ROOT, "tests", "system", "kubernetes", "decode.go"), FOLDER)
-    settings = {"GOTOOLCHAIN": "local", "GOFLAGS": "-mod=mod"}
-    for command in (["get", *MODULES], ["list", "-deps", "."]):
-        code, _, err = run([GO, *command], 600, True, FOLDER, **settings)
-        if code != 0:
-            raise Skip(f"the modules are not available: {err.strip()[-300:]}")
+    module = GoModule("decode")
+    module.get(*MODULES)
+    shutil.copy(pathlib.Path(__file__).with_name("decode.go"), module.folder)
     # Without optimization, the generated code of the types compiles faster.
-    run([GO, "build", "-gcflags=k8s.io/...=-N -l -dwarf=false", "-ldflags=-w", "."], 900, False, FOLDER, **settings)
-    return FOLDER / "decode"
+    module.go("build", "-gcflags=k8s.io/...=-N -l -dwarf=false", "-ldflags=-w", ".")
+    return module.folder / "decode"
 
 
 def decode(text):

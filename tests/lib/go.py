@@ -1,0 +1,38 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Go modules in the build folder, for the tests that need a program in Go."""
+import os
+import pathlib
+import shutil
+
+from .checks import Skip
+from .programs import BUILD, run
+
+GO = shutil.which("go", path=os.environ["PATH"] + ":/usr/local/go/bin")
+GO_VERSION = "1.27.0"  # the oldest that the modules accept
+
+
+class GoModule:
+    """A module in the folder BUILD/go/NAME. The constructor writes a new go.mod. It raises Skip if Go is missing, or if
+    it is older than GO_VERSION and does not download a newer toolchain (GOTOOLCHAIN)."""
+
+    def __init__(self, name):
+        if GO is None:
+            raise Skip("there is no Go compiler")
+        self.folder = pathlib.Path(BUILD, "go", name)
+        self.folder.mkdir(parents=True, exist_ok=True)
+        (self.folder / "go.mod").write_text(f"module {name}\n\ngo {GO_VERSION}\n", encoding="utf-8")
+        self._go_or_skip(f"there is no Go {GO_VERSION} or later", "list", "-m")
+
+    def go(self, *words, may_fail=False):
+        """Runs the go command in the module. Returns and fails as `run` does."""
+        return run([GO, *words], 900, may_fail, self.folder, GOFLAGS="-mod=mod")
+
+    def get(self, *words):
+        """Runs `go get`, and downloads what the module then requires. Raises Skip if that fails."""
+        for command in (["get", *words], ["mod", "download"]):
+            self._go_or_skip("the modules are not available", *command)
+
+    def _go_or_skip(self, reason, *words):
+        code, _, err = self.go(*words, may_fail=True)
+        if code != 0:
+            raise Skip(f"{reason}: {err.strip()[-300:]}")
