@@ -513,6 +513,8 @@ uint64_t node_time_ms(const struct node *node);
  * now, because no majority confirms the time or because the time has jumped. Thread: any */
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms);
 uint32_t node_feature_level(const struct node *node); /* the level of this build */
+/* Whether this node knows that the cluster uses this feature level (wire/level.h), or a higher one. Thread: any */
+bool node_level_is_reached(const struct node *node, uint32_t level);
 /* Copies the status of a slot, including its counts: the fields after has_counts, which come from stored rows. Returns
  * false if there is no such slot. May block on a disk read. */
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);

@@ -5,9 +5,14 @@
 
 #include <stdint.h>
 
-/* Raise it with every new command, call or format that an older build cannot read. Use such a feature only when the
- * cluster has reached this level (feature_level of struct node_cluster). */
-enum { WIRE_FEATURE_LEVEL = 1 };
+/* Raise it once in a release that has a new command, call or format that an older build cannot read. Use such a feature
+ * only when the cluster has reached its level (node_level_is_reached). */
+enum { WIRE_FEATURE_LEVEL = 2 };
+
+enum {
+    WIRE_LEVEL_1 = 1, /* 0.1.0 */
+    WIRE_LEVEL_2 = 2
+};
 
 /* Returns WIRE_FEATURE_LEVEL, unless this is a build for the tests of upgrades. */
 uint32_t wire_feature_level(void);

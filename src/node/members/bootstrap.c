@@ -194,6 +194,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 
     /* Create the cluster: list its members, assign the slots to them, and give it an identity. */
     table_from_options(node, &membership->first);
+    membership->first.feature_level = node->options.feature_level;
     bool is_placed = placement_plan(&membership->first, node->options.slot_count);
     assert(is_placed);
     membership->identity = new_identity(node);
@@ -257,6 +258,7 @@ static void create_cluster(struct node *node)
     table_from_options(node, &first);
     for (uint32_t i = 0; i < first.rows_count; i++)
         (void)change_update_row(node, &first.rows[i]);
+    first.feature_level = highest_common_level(&first);
 
     bool is_placed = placement_plan(&first, node->options.slot_count);
     assert(is_placed);

@@ -296,8 +296,7 @@ static const struct members_row *find_oldest_build(const struct members *table)
     return oldest;
 }
 
-/* Returns the highest feature level that all nodes support; 0 if it is unknown. */
-static uint32_t highest_common_level(const struct members *table)
+uint32_t highest_common_level(const struct members *table)
 {
     const struct members_row *oldest = find_oldest_build(table);
     return oldest == NULL ? 0 : oldest->feature_level;

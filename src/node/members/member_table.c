@@ -15,6 +15,7 @@
 #include "node/health/fail.h"
 #include "node/members/state.h"
 #include "sys/log.h"
+#include "wire/level.h"
 
 enum { LOG_EVERY_MS = 30000 };
 
@@ -469,6 +470,10 @@ enum err table_boot(struct node *node, struct why *why)
     if (err != OK)
         return err;
 
+    /* A single node of 0.1.0 has stored no level. It must be able to go back until its upgrade is finalized. */
+    if (table->feature_level == 0 && members_is_single(node) && !members_is_blank(node))
+        table->feature_level = WIRE_LEVEL_1;
+
     /* If a later revision was loaded, check that it has this node, and no more slots than the cluster. */
     const char *flaw = table->revision > 0 ? find_flaw(node, table) : NULL;
     if (flaw != NULL)
@@ -509,4 +514,9 @@ bool node_has_peers(struct store *store, bool otherwise)
 uint32_t node_feature_level(const struct node *node)
 {
     return node->options.feature_level;
+}
+
+bool node_level_is_reached(const struct node *node, uint32_t level)
+{
+    return node->published_level >= level;
 }

@@ -214,6 +214,8 @@ void change_each_second(struct node *node);
 /* Updates the row with the member's incarnation, feature level, HTTP address and zone, as far as this node knows
  * them. Returns whether the row changed. */
 bool change_update_row(const struct node *node, struct members_row *row);
+/* Returns the highest feature level that all nodes support; 0 if it is unknown. */
+uint32_t highest_common_level(const struct members *table);
 /* Whether this node cannot propose a table now: it does not lead slot 0, its replica is halted, or an earlier change is
  * not applied yet. */
 bool change_must_wait(const struct node *node);

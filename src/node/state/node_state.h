@@ -102,7 +102,7 @@ struct node {
     struct cluster_identity published_cluster;
     uint32_t published_replica_count;   /* replicas per slot, by the member table */
     uint32_t published_unadded_count;   /* nodes of 'cluster.members' that the cluster has never had */
-    uint32_t published_level;           /* feature level, by the member table */
+    _Atomic uint32_t published_level;   /* feature level, by the member table */
     char notice[NODE_NOTICE_MAX_BYTES]; /* why this node is not ready, or ""; see members_set_notice */
 };
 

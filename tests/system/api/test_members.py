@@ -67,8 +67,9 @@ def test_no_operation_yet(daemon):
     """There was no operation yet, and only one version."""
     client = Client(daemon)
     placement = client.get("/v1/admin/placement", expect=200).json
-    equal((placement["job"], placement["feature_level"]), (None, 0), "job, level")
-    check(client.get("/version", expect=200).json["feature_level"] > 0, "the build's level")
+    level = client.get("/version", expect=200).json["feature_level"]
+    check(level > 0, "the build's level")
+    equal((placement["job"], placement["feature_level"]), (None, level), "job, level")
     problem = client.get("/v1/jobs/members-3", expect=404).json
     check("only the latest operations" in problem["detail"], problem)
     equal(client.post("/v1/jobs/members-3:cancel", {}, expect=404).json["code"], "not_found", "cancel")

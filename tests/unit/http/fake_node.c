@@ -845,6 +845,11 @@ uint32_t node_feature_level(const struct node *node)
     return 4;
 }
 
+bool node_level_is_reached(const struct node *node, uint32_t level)
+{
+    return level <= node_feature_level(node);
+}
+
 void node_count_traffic(struct node *node, uint64_t sent_bytes, uint64_t received_bytes)
 {
     node->client_sent_bytes += sent_bytes;
