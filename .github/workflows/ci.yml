@@ -14,7 +14,10 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - run: make platform-check SUITE=${{ matrix.suite }} GOALS="demo test test-all deb-lint"
+      - uses: actions/setup-go@v6
+        with: { go-version: "1.27", cache: false }
+      - run: echo "GO_FOLDER=$(go env GOROOT)" >>"$GITHUB_ENV"
+      - run: make platform-check SUITE=${{ matrix.suite }} WITH=ci GOALS="test test-all deb-lint"
   # The two commands of the README, on the runner itself.
   ubuntu:
     runs-on: ubuntu-24.04
@@ -24,11 +27,15 @@ jobs:
       - run: make demo
       - run: make test
   libraries:
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [bookworm, trixie]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
-      - run: make platform-check
+      - run: make platform-check SUITE=${{ matrix.suite }}
   arm64:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

@@ -22,13 +22,13 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          # As root and with a browser, so this runs what ci.yml skips.
-          - { command: make test test-all, groups: ui }
+          # As root, so this runs what ci.yml skips.
+          - { command: make test test-all, groups: ci go }
           - { command: make year, groups: test test-all }
           - { command: make soak-cluster }
           - { command: make soak-sim }
           - { command: make soak-mutants }
-          - { command: make soak-suites, groups: ui go postgresql }
+          - { command: make soak-suites, groups: ci go }
           - { command: make soak-address }
           - { command: make soak-thread }
           # Five minutes for each fuzzer.
@@ -49,7 +49,8 @@ jobs:
       # engine, the network and the paths of the runner.
       - name: Run in Debian 13
         run: >
-          docker run --rm --init --privileged --network host --workdir "$PWD" --env WERROR=1 --env GOTOOLCHAIN=auto
+          docker run --rm --init --privileged --network host --workdir "$PWD" --env CI --env WERROR=1
+          --env GOTOOLCHAIN=auto
           --volume "$PWD:$PWD" --volume /tmp:/tmp --volume /dev:/dev --volume /var/run/docker.sock:/var/run/docker.sock
           debian:trixie sh -ec '
           apt-get -q update;

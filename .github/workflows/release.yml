@@ -21,7 +21,7 @@ jobs:
       # As in nightly.yml: the tests start containers beside this one.
       - name: Run in Debian 13
         run: >
-          docker run --rm --init --network host --workdir "$PWD"
+          docker run --rm --init --network host --workdir "$PWD" --env CI
           --volume "$PWD:$PWD" --volume /var/run/docker.sock:/var/run/docker.sock
           debian:trixie sh -ec '
           apt-get -q update;

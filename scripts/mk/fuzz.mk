@@ -74,7 +74,7 @@ fuzz-programs: $(FUZZ:%=$(BUILD)/fuzz/replay-%)
 
 ifeq ($(CLANG),)
 fuzz fuzz-merge:
-	@echo "SKIP $@: no clang; run scripts/install-deps fuzz"
+	@echo "SKIP $@: no clang; run scripts/install-deps fuzz"; [ "$(CI)" != true ]
 else
 fuzz: $(FUZZ:%=$(BUILD)/fuzz/fuzz-%) ## run the fuzzers (SECONDS= for each, FUZZ= names)
 	$(Q)set -e; for name in $(FUZZ); do \

@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 # Static checks. Some read objects and programs, so everything is built first.
-.PHONY: lint tidy format
+.PHONY: lint lint-check tidy format
 
-lint: all ## check includes, format, headers, links and scripts
-	$(Q)CC="$(CC)" CPPFLAGS="$(PACKAGE_FLAGS) $(CPPFLAGS)" scripts/lint/run $(BUILD)
+lint: all ## check includes, format, headers, links, scripts and types, and new C files with clang-tidy
+	$(Q)CC="$(CC)" CPPFLAGS="$(PACKAGE_FLAGS) $(CPPFLAGS)" scripts/lint/run $(BUILD) $(TIDY_FLAGS) $(INCLUDE_tests)
+
+lint-check: ## test that lint finds a fault in a new file of each language (T=name)
+	$(Q)$(RUN_SUITE).system.lint.run $(T)
 
 # .clang-tidy has the checks.
 TIDY_FILES = $(shell find src cmd -name '*.c' | sort)
@@ -18,6 +21,7 @@ format: ## format all source code
 	$(Q)scripts/lint/check-format --fix
 	$(Q)scripts/lint/check-python --fix
 	$(Q)scripts/lint/check-typescript --fix
+	$(Q)scripts/lint/check-go --fix
 
 # The commands are those that make would run.
 .PHONY: compile_commands.json

@@ -55,7 +55,7 @@ test-all: ## a quarter of an hour: install more tools, and run the tests of CI t
 	    -- "nice: build: $(ASAN) -j$(JOBS) sanitized-programs" fuzz-api "nice: $(ASAN) unit ROUNDS=0.2" \
 	       "nice: $(ASAN) fuzz-replay" "nice: $(ASAN) sim N=20" \
 	    -- "nice: mutants-quick" "nice: build: $(TSAN) -j$(JOBS) threaded-programs" "$(TSAN) unit-threads ROUNDS=0.2" \
-	       "nice: lint" "nice: sim N=300" "nice: sim-rocks N=20"
+	       "nice: lint" "nice: lint-check" "nice: sim N=300" "nice: sim-rocks N=20"
 
 unit-threads: threaded-programs
 	$(Q)scripts/run-programs $$((2 * $(JOBS))) $(THREADED_MODULES:%=$(BUILD)/unit/%)

@@ -20,6 +20,10 @@ class Skip(Exception):
     """A test cannot run here; the text gives the reason."""
 
 
+class MissingTool(Skip):
+    """A program or library that a test needs is not installed. In CI that is a failure."""
+
+
 def check(condition, *words):
     if not condition:
         raise Failure(" ".join(str(word) for word in words) or "check failed")

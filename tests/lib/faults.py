@@ -10,7 +10,7 @@ import struct
 import subprocess
 import time
 
-from .checks import PATIENCE, Failure, Skip, retry, wait_until
+from .checks import PATIENCE, Failure, MissingTool, Skip, retry, wait_until
 from .programs import LIBC, run
 
 
@@ -69,7 +69,7 @@ class Strace:
 
     def __init__(self, node, inject, only_path=None, only_threads=None):
         if shutil.which("strace") is None:
-            raise Skip("no strace")
+            raise MissingTool("no strace")
         self.report = os.path.join(node.directory, "strace")
         if os.path.exists(self.report):
             os.unlink(self.report)
@@ -223,7 +223,7 @@ class PowerDisk:
             raise Skip("a loop mount needs root")
         for tool in ("mkfs.ext4", "mount"):
             if shutil.which(tool) is None:
-                raise Skip(f"no {tool}")
+                raise MissingTool(f"no {tool}")
         keep_mounts_private()
         os.makedirs(directory, exist_ok=True)
         self.directory, self.image = directory, directory.rstrip("/") + ".img"

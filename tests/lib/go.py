@@ -4,7 +4,7 @@ import os
 import pathlib
 import shutil
 
-from .checks import Skip
+from .checks import MissingTool
 from .programs import BUILD, run
 
 GO = shutil.which("go", path=os.environ["PATH"] + ":/usr/local/go/bin")
@@ -12,12 +12,12 @@ GO_VERSION = "1.27.0"  # the oldest that the modules accept
 
 
 class GoModule:
-    """A module in the folder BUILD/go/NAME. The constructor writes a new go.mod. It raises Skip if Go is missing, or if
-    it is older than GO_VERSION and does not download a newer toolchain (GOTOOLCHAIN)."""
+    """A module in the folder BUILD/go/NAME. The constructor writes a new go.mod. It raises MissingTool if Go is
+    missing, or if it is older than GO_VERSION and does not download a newer toolchain (GOTOOLCHAIN)."""
 
     def __init__(self, name):
         if GO is None:
-            raise Skip("there is no Go compiler")
+            raise MissingTool("there is no Go compiler")
         self.folder = pathlib.Path(BUILD, "go", name)
         self.folder.mkdir(parents=True, exist_ok=True)
         (self.folder / "go.mod").write_text(f"module {name}\n\ngo {GO_VERSION}\n", encoding="utf-8")
@@ -28,11 +28,11 @@ class GoModule:
         return run([GO, *words], 900, may_fail, self.folder, GOFLAGS="-mod=mod")
 
     def get(self, *words):
-        """Runs `go get`, and downloads what the module then requires. Raises Skip if that fails."""
+        """Runs `go get`, and downloads what the module then requires. Raises MissingTool if that fails."""
         for command in (["get", *words], ["mod", "download"]):
             self._go_or_skip("the modules are not available", *command)
 
     def _go_or_skip(self, reason, *words):
         code, _, err = self.go(*words, may_fail=True)
         if code != 0:
-            raise Skip(f"{reason}: {err.strip()[-300:]}")
+            raise MissingTool(f"{reason}: {err.strip()[-300:]}")

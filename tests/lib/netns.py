@@ -12,6 +12,7 @@ import os
 import shutil
 import subprocess
 
+from .checks import MissingTool
 from .daemon import Failure, Skip
 
 CLONE_NEWNET = 0x40000000
@@ -90,7 +91,7 @@ class Network:
             raise Skip("network namespaces need root")
         for tool in TOOLS:
             if shutil.which(tool) is None:
-                raise Skip(f"no {tool}")
+                raise MissingTool(f"no {tool}")
         self.ports = cluster.founder_ports
         self.rules = {}  # (from, to) -> nft statement
         try:

@@ -7,7 +7,7 @@ import signal
 import time
 import traceback
 
-from .checks import Failure, Skip
+from .checks import Failure, MissingTool, Skip
 
 
 def tests_in(namespace, prefix=""):
@@ -54,6 +54,9 @@ class Runner:
         return True
 
     def skip(self, name, reason):
+        if isinstance(reason, MissingTool) and os.environ.get("CI") == "true":
+            self.fail(name, Failure(str(reason)))
+            return
         self.counts["failed" if os.environ.get("LETHE_NO_SKIP") == "1" else "skipped"] += 1
         print(f"SKIP {name}: {reason}", flush=True)
 

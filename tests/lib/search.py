@@ -7,7 +7,7 @@ import os
 import shutil
 import tempfile
 
-from .checks import Skip
+from .checks import MissingTool
 from .programs import run
 
 # of the hashes that Lethe computes: to compare retries, and rows
@@ -38,7 +38,7 @@ def hashes_of(payload):
 def dump_of(table):
     """The keys and values of a table, in hexadecimal digits. Empty if the table is still being written."""
     if not shutil.which("sst_dump"):
-        raise Skip("no sst_dump")
+        raise MissingTool("no sst_dump")
     with tempfile.TemporaryDirectory() as folder:
         with open(os.path.join(folder, "1.sst"), "wb") as file:
             file.write(table)

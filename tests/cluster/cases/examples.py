@@ -8,7 +8,7 @@ import json
 import os
 import sqlite3
 
-from tests.lib import ROOT, Daemon, Skip, equal, retry
+from tests.lib import ROOT, Daemon, MissingTool, equal, retry
 from tests.lib.context import expect
 from tests.lib.programs import CLIENT_PYTHON, LETHECTL, background
 from tests.lib.programs import run as run_program
@@ -241,7 +241,7 @@ def with_an_own_authority(context):
 
 def run(context):
     if run_program([CLIENT_PYTHON, "-c", ""], may_fail=True)[0]:
-        raise Skip("no httpx: scripts/install-deps")
+        raise MissingTool("no httpx: scripts/install-deps")
     with_an_own_authority(context)
     cluster = context.cluster(3).start()
     copies = Copies(context, cluster.nodes)

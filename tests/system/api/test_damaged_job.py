@@ -2,7 +2,7 @@
 """A single node cannot repair a damaged row, so its list of jobs must work with one."""
 import shutil
 
-from tests.lib import Daemon, Skip, check, equal, run, wait_job
+from tests.lib import Daemon, MissingTool, check, equal, run, wait_job
 
 from .lib import Client
 
@@ -17,7 +17,7 @@ def damage_job(daemon, slot, number):
 
 def test_the_other_jobs_are_listed(_daemon):
     if not shutil.which("ldb"):
-        raise Skip("there is no ldb: scripts/install-deps test")
+        raise MissingTool("there is no ldb: scripts/install-deps test")
 
     with Daemon("--cluster-slot-count=2") as daemon:
         jobs = [daemon.insist("POST", "/v1/messages:delete", {"from_uid": user}).json["id"] for user in "abcd"]

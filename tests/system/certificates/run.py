@@ -11,7 +11,7 @@ import subprocess
 import sys
 import tempfile
 
-from tests.lib import Daemon, Runner, Skip, check, equal, retry, run, tests_in
+from tests.lib import Daemon, MissingTool, Runner, check, equal, retry, run, tests_in
 from tests.lib.certificates import AUDITORS_PROGRAM, verdict
 
 from . import vectors
@@ -50,7 +50,7 @@ def test_a_missing_tool_or_file_gives_no_verdict():
 
 def need(program):
     if not shutil.which(program):
-        raise Skip(f"there is no {program}: scripts/install-deps")
+        raise MissingTool(f"there is no {program}: scripts/install-deps")
 
 
 def check_journey(transform):
@@ -83,7 +83,7 @@ def postgresql():
     """Yields a function that runs statements in a new database, with a server in single-user mode."""
     servers = sorted(glob.glob("/usr/lib/postgresql/*/bin/postgres"))
     if not servers:
-        raise Skip("there is no PostgreSQL: scripts/install-deps bench")
+        raise MissingTool("there is no PostgreSQL: scripts/install-deps bench")
 
     with tempfile.TemporaryDirectory(prefix="lethe-postgresql-") as folder:
         user = pwd.getpwnam("nobody").pw_uid if os.geteuid() == 0 else None  # it refuses to run as root

@@ -29,8 +29,8 @@ from tests.lib import (
     ROOT,
     STEADY,
     Daemon,
+    MissingTool,
     Runner,
-    Skip,
     TemporaryCluster,
     ask,
     background,
@@ -124,7 +124,7 @@ class Site:
 @contextlib.contextmanager
 def new_site():
     if run([PYTHON, "-c", ""], may_fail=True)[0]:
-        raise Skip("no httpx: scripts/install-deps test")
+        raise MissingTool("no httpx: scripts/install-deps test")
     with contextlib.ExitStack() as stack:
         yield Site(stack)
 
@@ -681,7 +681,7 @@ TITLES = [
 
 def test_in_a_browser(site):
     if not (shutil.which("chromium") and shutil.which("chromedriver")):
-        raise Skip("no browser: scripts/install-deps ui")
+        raise MissingTool("no browser: scripts/install-deps ui")
     with contextlib.ExitStack() as stack:
         browser, secret = Browser(stack, 1100, 680), secrets.token_hex(12)
         browser.go(types.SimpleNamespace(address=f"localhost:{site.port}"), "/")

@@ -20,8 +20,8 @@ from tests.lib import (
     LETHED,
     ROOT,
     Daemon,
+    MissingTool,
     Runner,
-    Skip,
     ask,
     background,
     check,
@@ -100,7 +100,7 @@ def new_object(room):
 
 def need_example():
     if run([CLIENT_PYTHON, "-c", ""], may_fail=True)[0] or not os.path.exists(BUNDLE):
-        raise Skip("no httpx or no esbuild: scripts/install-deps chat")
+        raise MissingTool("no httpx or no esbuild: scripts/install-deps chat")
 
 
 @contextlib.contextmanager

@@ -11,7 +11,7 @@ import subprocess
 import threading
 import types
 
-from tests.lib import BUILD, ROOT, Skip, check, equal, run
+from tests.lib import BUILD, ROOT, MissingTool, check, equal, run
 from tests.lib.programs import CLIENT_PYTHON
 from tests.system.ui.run import Browser
 
@@ -38,7 +38,7 @@ window.drive = driverOf(lethe);
 def need(*programs):
     for program in programs:
         if not shutil.which(program):
-            raise Skip(f"no {program}: scripts/install-deps")
+            raise MissingTool(f"no {program}: scripts/install-deps")
 
 
 def camel_case(name):

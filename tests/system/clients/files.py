@@ -21,8 +21,8 @@ from tests.lib import (
     ROOT,
     STEADY,
     Daemon,
+    MissingTool,
     Runner,
-    Skip,
     TemporaryCluster,
     ask,
     background,
@@ -60,7 +60,7 @@ SAMPLE = {
 
 def need_python():
     if run([CLIENT_PYTHON, "-c", "import cryptography"], may_fail=True)[0]:
-        raise Skip("no httpx or no cryptography: scripts/install-deps test test-all")
+        raise MissingTool("no httpx or no cryptography: scripts/install-deps test test-all")
 
 
 @contextlib.contextmanager

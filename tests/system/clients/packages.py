@@ -53,11 +53,6 @@ def compile_typescript(folder=COMPILED):
         file.write('{"type": "module"}\n')
 
 
-def python_types():
-    options = ["--strict", "--ignore-missing-imports", "--cache-dir", os.path.join(BUILD, "mypy")]
-    run(["mypy", *options, "lethe"], 240, cwd=os.path.join(CLIENTS, "python"))
-
-
 def python_package(nodes):
     with tempfile.TemporaryDirectory(prefix="lethe-") as project:
         readme = install(project, "python")

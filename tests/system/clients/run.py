@@ -2,14 +2,14 @@
 """Tests the clients of api/clients against three nodes. A client that lacks a tool is skipped.
 
 The arguments select the tests whose name contains one of them, such as `typescript` or `erasure`.
-PLACES selects where the clients run, as in PLACES=fork,node. FULL=1 adds the packages, the types of Python, the place
+PLACES selects where the clients run, as in PLACES=fork,node. FULL=1 adds the packages, the place
 `plain`, whose code the others run too, and more forks, kills and pauses."""
 import contextlib
 import os
 import shutil
 import sys
 
-from tests.lib import Runner, Skip, TemporaryCluster, free_port, run, tests_in
+from tests.lib import MissingTool, Runner, TemporaryCluster, free_port, run, tests_in
 from tests.lib.programs import CLIENT_PYTHON
 
 from . import contract, leaders, packages, suite
@@ -21,7 +21,7 @@ TYPESCRIPT_PLACES = ["node", "chromium"]
 
 def python_hosts(nodes):
     if run([CLIENT_PYTHON, "-c", "import uvloop"], may_fail=True)[0]:
-        raise Skip("no uvloop: scripts/install-deps")
+        raise MissingTool("no uvloop: scripts/install-deps")
     run([CLIENT_PYTHON, os.path.join(HERE, "hosts.py"), nodes.node(1).address, free_port()], 240)
 
 
@@ -40,15 +40,15 @@ def find_places(runner):
 
     python = [name for name in places if name in PYTHON_PLACES]
     if python and run([CLIENT_PYTHON, "-c", ""], may_fail=True)[0] != 0:
-        runner.skip("Python", "no httpx: scripts/install-deps test")
+        runner.skip("Python", MissingTool("no httpx: scripts/install-deps test"))
         python = []
 
     typescript = [name for name in places if name in TYPESCRIPT_PLACES]
     if "chromium" in typescript and not all(map(shutil.which, ("chromium", "chromedriver", "esbuild"))):
-        runner.skip("TypeScript in Chromium", "no browser or no esbuild: scripts/install-deps test-all ui")
+        runner.skip("TypeScript in Chromium", MissingTool("no browser or no esbuild: scripts/install-deps test-all ui"))
         typescript.remove("chromium")
     if typescript and not (shutil.which("tsc") and shutil.which("node")):
-        runner.skip("TypeScript", "no tsc or no node: scripts/install-deps test")
+        runner.skip("TypeScript", MissingTool("no tsc or no node: scripts/install-deps test"))
         typescript = []
     if typescript and not runner.run("TypeScript compiles", packages.compile_typescript):
         typescript = []
@@ -60,7 +60,6 @@ def tests_of(nodes, drivers):
     tests = {}
     if any(call.is_python for call in drivers):
         if IS_FULL:
-            tests["python: types"] = (packages.python_types,)
             tests["python: package"] = (packages.python_package, nodes)
         tests["python: the cache of the README"] = (packages.python_cache, nodes)
         tests["python: hosts"] = (python_hosts, nodes)

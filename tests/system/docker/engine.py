@@ -6,7 +6,7 @@ import os
 import shutil
 import tempfile
 
-from tests.lib import ROOT, Runner, Skip, run
+from tests.lib import ROOT, MissingTool, Runner, run
 
 
 def command(words, seconds=60, may_fail=False, **environment):
@@ -22,13 +22,13 @@ def docker(*words, seconds=60, may_fail=False):
 def need_engine(base):
     """Checks that an engine and the base image are available, otherwise raises Skip."""
     if not shutil.which("docker"):
-        raise Skip("no docker")
+        raise MissingTool("no docker")
     if command(["docker", "version"], 30, may_fail=True)[0] != 0:
-        raise Skip("no Docker engine is running")
+        raise MissingTool("no Docker engine is running")
     code, text = command([os.path.join(ROOT, "scripts", "base-image"), base], 600, may_fail=True)
     print(text, flush=True)
     if code != 0:
-        raise Skip("cannot build the base image: " + text.splitlines()[-1])
+        raise MissingTool("cannot build the base image: " + text.splitlines()[-1])
 
 
 def run_in_turn(tests, options, prepare):

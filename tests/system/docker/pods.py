@@ -11,7 +11,7 @@ import ssl
 import sys
 import tempfile
 
-from tests.lib import BIN, ROOT, Connection, Skip, check, equal, free_port, retry, run
+from tests.lib import BIN, ROOT, Connection, MissingTool, Skip, check, equal, free_port, retry, run
 from tests.lib.s3 import s3_server
 from tests.system.kubernetes.run import MANIFESTS, load
 
@@ -216,7 +216,7 @@ def jobs_save_and_restore(one):
         retry(lambda: one.call(1, method, path, body)[0] in (200, 201), PATIENCE, f"{method} {path}")
 
     if shutil.which("age-keygen") is None:
-        raise Skip("there is no age")
+        raise MissingTool("there is no age")
     url = one.servers.enter_context(s3_server(one.gateway()))
     one.sh(commands("Back up")[0], S3_ENDPOINT=url, S3_KEY_ID="id", S3_SECRET="the-secret-of-s3")
     for text in ("stays", "goes"):

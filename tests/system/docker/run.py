@@ -21,7 +21,7 @@ import tempfile
 import time
 import urllib.parse
 
-from tests.lib import ROOT, Skip, ask, check, elapse, equal, free_port, retry, stays
+from tests.lib import ROOT, MissingTool, ask, check, elapse, equal, free_port, retry, stays
 from tests.system.guides.run import faults_by_section, read_page, run_script
 
 from . import pods
@@ -45,7 +45,7 @@ def find_compose():
     for words in named or (["docker", "compose"], ["docker-compose"]):
         if shutil.which(words[0]) and command(words + ["version"], 30, may_fail=True)[0] == 0:
             return words
-    raise Skip(f"no {' '.join(named[0])}" if named else "no docker-compose, nor docker with compose")
+    raise MissingTool(f"no {' '.join(named[0])}" if named else "no docker-compose, nor docker with compose")
 
 
 def readme():

@@ -11,7 +11,7 @@ import shutil
 import sys
 import tempfile
 
-from tests.lib import ROOT, Runner, Skip, ask, background, check, equal, free_port, retry
+from tests.lib import ROOT, MissingTool, Runner, ask, background, check, equal, free_port, retry
 
 from .run import faults_by_section, read_page, run_script
 
@@ -101,7 +101,7 @@ def run_node_and_assistant():
 
 def run_chat():
     if not shutil.which("esbuild") and not shutil.which("apt-get"):
-        raise Skip("no esbuild")
+        raise MissingTool("no esbuild")
     port = free_port(2)  # its node takes the second
     with serving("make chat", port, "/lethe.js", PORT=str(port)):
         check_page(port)

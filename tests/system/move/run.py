@@ -21,8 +21,8 @@ from tests.lib import (
     PATIENCE,
     ROOT,
     Daemon,
+    MissingTool,
     Runner,
-    Skip,
     TemporaryCluster,
     background,
     check,
@@ -57,7 +57,7 @@ def postgresql():
     """Yields the environment with which psql finds a new server."""
     programs = max(glob.glob("/usr/lib/postgresql/*/bin"), default=None)
     if programs is None:
-        raise Skip("no PostgreSQL: run scripts/install-deps postgresql")
+        raise MissingTool("no PostgreSQL: run scripts/install-deps postgresql")
 
     with tempfile.TemporaryDirectory(prefix="lethe-postgresql-") as folder:
         as_user, port = [], str(free_port())

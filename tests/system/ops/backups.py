@@ -18,8 +18,8 @@ from tests.lib import (
     PATIENCE,
     ROOT,
     Cluster,
+    MissingTool,
     Node,
-    Skip,
     background,
     check,
     equal,
@@ -132,7 +132,7 @@ class Site:
 @contextlib.contextmanager
 def new_site(is_remote):
     if is_remote and not (shutil.which("rclone") and shutil.which("age")):
-        raise Skip("there is no rclone, or no age")
+        raise MissingTool("there is no rclone, or no age")
     with small_cluster() as cluster, tempfile.TemporaryDirectory(prefix="lethe backups-") as folder:
         yield Site(cluster, folder, is_remote)
 

@@ -36,8 +36,13 @@ run() {
 
 has() {
     command -v "$1" >/dev/null 2>&1 || {
-        echo "SKIP $2: no $1"
-        skipped=$((skipped + 1))
+        if [ "${CI:-}" = true ]; then
+            echo "FAIL $2: no $1"
+            failed=$((failed + 1))
+        else
+            echo "SKIP $2: no $1"
+            skipped=$((skipped + 1))
+        fi
         return 1
     }
 }

@@ -237,7 +237,7 @@ run "the backup script finds lethectl with the PATH of cron" backup_finds_lethec
 run "the package names the interpreters of its scripts" interpreters_are_declared
 run "the guide's configuration for three nodes has no warning" guide_has_no_warning
 run "tools keep the owner and mode of a file, and its content after a failure" tools_keep_owner_and_mode
-if command -v systemd-analyze >/dev/null 2>&1; then
+if [ "${CI:-}" = true ] || command -v systemd-analyze >/dev/null 2>&1; then
     run "systemd accepts the unit" unit_verifies
 else
     echo "SKIP systemd-analyze verify: no systemd-analyze"

@@ -7,7 +7,7 @@ import re
 import shutil
 import socket
 
-from tests.lib import PATIENCE, ROOT, Skip, background, check, free_port, run, wait_until
+from tests.lib import PATIENCE, ROOT, MissingTool, background, check, free_port, run, wait_until
 
 HOST, ROOMS = "localhost", "rooms.localhost"
 ROUTINE = r"\tdebug\t|\tinfo\t(Client |Authenticated )"  # lines of the log that explain no failure
@@ -38,13 +38,13 @@ def installation():
     """The folder that has usr/bin/prosody. Skips the test if a package is missing."""
     program = shutil.which("prosody")
     if not program or not shutil.which("lua5.4"):
-        raise Skip("no prosody")
+        raise MissingTool("no prosody")
     top = pathlib.Path(program).resolve().parents[2]
     if not (top / "usr/lib/prosody/modules/mod_muc_moderation").exists():
-        raise Skip("no prosody-modules")
+        raise MissingTool("no prosody-modules")
     for library in ("lxp", "lfs", "ssl", "cjson", "dbd.sqlite3"):
         if run(["lua5.4", "-l", library, "-e", ""], may_fail=True)[0] != 0:
-            raise Skip(f"no Lua library {library}")
+            raise MissingTool(f"no Lua library {library}")
     return top
 
 

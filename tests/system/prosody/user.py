@@ -8,7 +8,7 @@ import re
 import socket
 import xml.etree.ElementTree as tree
 
-from tests.lib import PATIENCE, Skip, check
+from tests.lib import PATIENCE, MissingTool, check
 
 from .server import HOST, ROOMS
 
@@ -33,7 +33,7 @@ class User:
 
     def __init__(self, prosody, name):
         if slixmpp is None:
-            raise Skip("no python3-slixmpp")
+            raise MissingTool("no python3-slixmpp")
         self.port, self.jid, self.nickname, self.received = prosody.port, f"{name}@{HOST}", f"{name}-nick", []
         self.client = slixmpp.ClientXMPP(f"{self.jid}/test", "secret")
         for plugin in ("xep_0199", "xep_0313"):

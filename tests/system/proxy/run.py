@@ -27,8 +27,8 @@ from tests.lib import (
     ROOT,
     Cluster,
     Failure,
+    MissingTool,
     Runner,
-    Skip,
     ask,
     background,
     check,
@@ -410,7 +410,7 @@ def test_backup_of_spread_slots(proxy, _cluster):
 @contextlib.contextmanager
 def proxy_and_cluster():
     if shutil.which("haproxy") is None:
-        raise Skip("no haproxy: see scripts/install-deps")
+        raise MissingTool("no haproxy: see scripts/install-deps")
     with contextlib.ExitStack() as stack:
         folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lethe-proxy-")), "orders")
         folder.mkdir()

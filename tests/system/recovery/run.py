@@ -20,7 +20,7 @@ import tempfile
 import threading
 import time
 
-from tests.lib import BUILD, PATIENCE, Runner, Skip, check, equal, run, tests_in, wait_job, wait_until
+from tests.lib import BUILD, PATIENCE, MissingTool, Runner, check, equal, run, tests_in, wait_job, wait_until
 from tests.lib.guides import YOURS, commands_of, cron_command
 from tests.lib.preload import asan_options
 from tests.lib.s3 import s3_server
@@ -145,7 +145,7 @@ def found_in(folder, texts):
 @contextlib.contextmanager
 def new_chat():
     if not all(map(shutil.which, ("curl", "openssl", "rclone", "age"))):
-        raise Skip("curl, openssl, rclone or age is missing")
+        raise MissingTool("curl, openssl, rclone or age is missing")
     with tempfile.TemporaryDirectory(prefix="lethe-recovery-") as folder:
         with contextlib.closing(Site(folder, lambda: None)) as site:
             site.nodes = site.machines[:3]

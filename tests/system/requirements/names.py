@@ -6,7 +6,7 @@ import pathlib
 import re
 import shutil
 
-from tests.lib import LETHED, ROOT, Daemon, Skip, check, equal, run
+from tests.lib import LETHED, ROOT, Daemon, MissingTool, check, equal, run
 
 TOP_LEVEL = ["cmd", "src", "conf", "api", "tests", "scripts", "Makefile", "Dockerfile", "README.md"]
 LIBRARIES = ["libmicrohttpd", "librocksdb", "libjansson", "libevent"]
@@ -103,7 +103,7 @@ def in_hex(text):
 
 def test_column_family():
     if not shutil.which("ldb"):
-        raise Skip("no ldb: install rocksdb-tools")
+        raise MissingTool("no ldb: install rocksdb-tools")
     payload, reason = "a-stored-message", "the-reason-of-the-delete"
     with Daemon() as node:
         node.ask("POST", MESSAGES, {"payload": payload}, expect=201)

@@ -14,7 +14,18 @@ import sys
 import tempfile
 import urllib.parse
 
-from tests.lib import STEADY, Runner, Skip, TemporaryCluster, ask, background, check, free_port, retry, wait_until
+from tests.lib import (
+    STEADY,
+    MissingTool,
+    Runner,
+    TemporaryCluster,
+    ask,
+    background,
+    check,
+    free_port,
+    retry,
+    wait_until,
+)
 
 SHOTS = os.environ.get("SHOTS", "")
 
@@ -153,7 +164,7 @@ class Browser:
 def nodes_and_browser():
     for program in ("chromium", "chromedriver"):
         if shutil.which(program) is None:
-            raise Skip(f"no {program}: scripts/install-deps ui")
+            raise MissingTool(f"no {program}: scripts/install-deps ui")
     with TemporaryCluster(*STEADY) as nodes, contextlib.ExitStack() as stack:
         for name, number in (("room-1", 300), ("room-2", 40), ("a/b c\u00e9", 5)):
             call(

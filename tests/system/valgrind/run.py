@@ -5,7 +5,7 @@ Fails on any invalid read or write, any branch on bytes that were never set, and
 import shutil
 import sys
 
-from tests.lib import Daemon, Runner, Skip, equal
+from tests.lib import Daemon, MissingTool, Runner, equal
 
 MEMCHECK = (
     "valgrind",
@@ -20,7 +20,7 @@ ROOM = "/v1/channels/2/room/messages"
 
 def memcheck():
     if shutil.which("valgrind") is None:
-        raise Skip("valgrind is not installed")
+        raise MissingTool("valgrind is not installed")
     with Daemon(wrapper=MEMCHECK, timeout=180) as daemon, daemon.connect(40) as client:
         for number in range(20):
             client.ask("POST", ROOM, {"payload": "hi", "client_msg_no": f"n{number}"}, expect=201)

@@ -15,7 +15,7 @@ import tempfile
 import threading
 import time
 
-from tests.lib import BUILD, NEXT, Failure, Runner, Skip, check, elapse, run, tests_in, wait_until
+from tests.lib import BUILD, NEXT, Failure, MissingTool, Runner, Skip, check, elapse, run, tests_in, wait_until
 from tests.lib.daemon import SLOW_ALARMS
 from tests.lib.guides import YOURS, cron_command
 from tests.lib.preload import Clocks, asan_options
@@ -307,7 +307,7 @@ def live(life):
 def check_tools():
     need("node", "tsc", "promtool", "sst_dump", "openssl", "curl")
     if run([CLIENT_PYTHON, "-c", "import cryptography"], may_fail=True)[0]:
-        raise Skip("no httpx or no cryptography: scripts/install-deps")
+        raise MissingTool("no httpx or no cryptography: scripts/install-deps")
     if not (os.access(LIBRARY, os.R_OK) and os.access(NEXT, os.X_OK)):
         raise Skip(f"no {LIBRARY} or no {NEXT}: make cluster-tools")
 
