@@ -46,8 +46,8 @@ WORKDIR /var/lib/lethe
 VOLUME /var/lib/lethe
 # A numeric id lets orchestrators verify that it is not root.
 USER 10001:10001
-# Clients, other nodes.
-EXPOSE 5001 11110
+# For clients. The port for other nodes is left out, because 'docker run -P' would publish it.
+EXPOSE 5001
 STOPSIGNAL SIGTERM
 # Checks only that the process responds, because a restart does not help against lag or a lost majority.
 # Each check starts a process in the container, so more frequent ones would cost more than the idle node.

@@ -25,7 +25,7 @@ x-node: &node
       max-file: "5"
   # This cluster has no authentication. The nodes communicate on an internal network, and the ports for
   # clients are published only on the loopback of this machine. Use tokens before you publish them elsewhere.
-  environment:
+  environment: &environment
     # The name of a node is the host name of its container.
     LETHE_CLUSTER_MEMBERS: node1@peer1:11110,node2@peer2:11110,node3@peer3:11110
     LETHE_AUTH_ALLOW_INSECURE: "true"
@@ -44,6 +44,10 @@ services:
       args:
         BASE: ${LETHE_BASE:-debian:13-slim}
     hostname: node1
+    environment:
+      <<: *environment
+      # The port for peers asks for no token, so it is open only in their network.
+      LETHE_CLUSTER_LISTEN: peer1:11110
     ports: ["127.0.0.1:${LETHE_PORT1:-5001}:5001"]
     volumes: ["data1:/var/lib/lethe"]
     networks:
@@ -53,6 +57,9 @@ services:
   node2:
     <<: *node
     hostname: node2
+    environment:
+      <<: *environment
+      LETHE_CLUSTER_LISTEN: peer2:11110
     ports: ["127.0.0.1:${LETHE_PORT2:-5002}:5001"]
     volumes: ["data2:/var/lib/lethe"]
     networks:
@@ -62,6 +69,9 @@ services:
   node3:
     <<: *node
     hostname: node3
+    environment:
+      <<: *environment
+      LETHE_CLUSTER_LISTEN: peer3:11110
     ports: ["127.0.0.1:${LETHE_PORT3:-5003}:5001"]
     volumes: ["data3:/var/lib/lethe"]
     networks:
@@ -150,6 +160,8 @@ networks:
   clients: {}
   peers:
     internal: true
+    # This machine gets no address in the network, so its accounts cannot reach the port for peers.
+    driver_opts: {com.docker.network.bridge.inhibit_ipv4: "true"}
 
 volumes:
   data1: {}

@@ -308,7 +308,7 @@ def image_is_sane(one):
     check(config["StopSignal"] == "SIGTERM", f"stop signal {config['StopSignal']}")
     check(config["Healthcheck"]["Test"][0] == "CMD", f"health check {config['Healthcheck']}")
     check(config["Entrypoint"] == ["lethed"], f"entry point {config['Entrypoint']}")
-    check(set(config["ExposedPorts"]) == {"5001/tcp", "11110/tcp"}, f"{config['ExposedPorts']}")
+    check(set(config["ExposedPorts"]) == {"5001/tcp"}, f"{config['ExposedPorts']}")
     for program in ("gcc", "make"):
         code = command(["docker", "run", "--rm", "--entrypoint", "which", one.image, program], 60, may_fail=True)[0]
         check(code == 1, f"{program} is in the image")
@@ -449,6 +449,10 @@ def all_become_healthy(one):
         retry(lambda n=node: one.health(n) == "healthy", 90, f"node {node} is healthy")
         published = json.loads(one.inspect(node, "{{json .NetworkSettings.Ports}}"))
         check(not published.get("11110/tcp"), f"the peers' port is published: {published}")
+        for network, code in ("peer", 0), ("http-", 1):
+            connects = f"if : </dev/tcp/{network}{node}/11110; then echo 0; else echo 1; fi 2>/dev/null"
+            said = docker("exec", one.container(node), "bash", "-c", connects).strip()
+            check(said == str(code), f"a connection to {network}{node}:11110 has ended with {said}")
         check({p["HostIp"] for p in published["5001/tcp"]} == {"127.0.0.1"}, f"{published}")
 
 
