@@ -3277,7 +3277,8 @@ components:
       type: http
       scheme: bearer
       description: >-
-        Required if `auth.tokens_file` is set. A token has roles, each for all channels or for those with a
+        Required if `auth.tokens_file` is set. Otherwise a node serves only its own account and root, and others
+        get 403, unless `auth.allow_insecure` is set. A token has roles, each for all channels or for those with a
         given prefix. `read` allows reading and listing messages, `write` sending them, and `delete` deleting
         them. `admin` is needed for all paths below /v1/admin. /metrics needs `metrics` or `admin`; the state
         of the cluster, its nodes and slots needs `read` or `admin`; the delete log of a channel needs `read`

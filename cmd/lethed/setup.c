@@ -102,6 +102,7 @@ struct node_options setup_node(const struct config *config, const struct node_me
     options.buffer_bytes = config->buffer_bytes;
     options.read_threads_max = config->read_threads_max;
     options.store_threads = config->store_threads;
+    options.trusts_network = config->auth_allow_insecure;
     options.members = members;
     options.members_count = (uint32_t)config->members_count;
     snprintf(options.listen, sizeof(options.listen), "%s", config->members_count > 0 ? config->cluster_listen : "");
@@ -120,6 +121,7 @@ struct http_options setup_http(const struct config *config)
     struct http_options options;
     http_options_init(&options);
     CONFIG_TABLE(CONFIG_SKIP, COPY, CONFIG_SKIP)
+    options.trusts_network = config->auth_allow_insecure;
     options.read_threads_max = config->read_threads_max;
     return options;
 }

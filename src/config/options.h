@@ -140,9 +140,9 @@ struct config_list {
     NODE(disk_ballast_bytes, "storage.ballast_bytes", SIZE, 64 * CONFIG_MIB, 0, 64 * CONFIG_GIB, "", RESTART, \
       "Size of a file that only reserves disk space. The node removes it when the disk is full, because deleting messages needs space too. 0: none.") \
     HTTP(tokens_file, "auth.tokens_file", TEXT, "", 0, 4096, "", RESTART, \
-      "File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: no authentication.") \
+      "File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: the node serves only its own account and root.") \
     MAIN(auth_allow_insecure, "auth.allow_insecure", BOOL, false, 0, 1, "", RESTART, \
-      "Allow clients on other machines to connect without access tokens, and nodes on other machines without TLS. Only for trusted networks.") \
+      "Allow other accounts and other machines to connect as clients without access tokens, and as nodes without TLS. Only for trusted networks.") \
     MAIN(log_level, "log.level", CHOICE, "info", 0, 0, "error|warn|info|debug", RELOAD, \
       "Lowest level that is logged. It does not apply to audit messages, which record who did what; only log.modules sets their level.") \
     MAIN(log_modules, "log.modules", LIST, {0}, 0, 16, "", RELOAD, \

@@ -153,7 +153,8 @@ struct net {
     struct cluster_part part;
     char *cluster_id, *peer_address, *http_address, *software, *zone; /* owned */
     struct net_tls *tls;                                              /* owned; NULL: no TLS */
-    atomic_bool has_reloaded;                                         /* the TLS files were reloaded. Thread: any */
+    struct accounts *accounts; /* owned; NULL: the account of a peer does not matter */
+    atomic_bool has_reloaded;  /* the TLS files were reloaded. Thread: any */
     struct net_events events;
     size_t bulk_max_bytes;
     uint64_t handshake_ms, ping_ms, silent_ms;

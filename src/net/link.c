@@ -32,6 +32,7 @@
 
 #include "base/alloc.h"
 #include "net/inner.h"
+#include "sys/account.h"
 #include "sys/clock.h"
 
 enum { LINK_MAGIC = 0x4c494e4b, WRITE_ROUNDS_MAX = 16 };
@@ -525,6 +526,16 @@ void net_link_write(struct net_link *link, struct bytes bytes)
     int failed = evbuffer_add(link->direct_output, bytes.data, bytes.len);
     assert(failed == 0);
     (void)write_direct_output(link);
+}
+
+enum err net_link_check_account(const struct net_link *link, struct why *why)
+{
+    struct accounts *accounts = link->net->accounts;
+    if (accounts == NULL || accounts_find_peer(accounts, bufferevent_getfd(link->bev)) == ACCOUNT_TRUSTED)
+        return OK;
+    return why_set(why, ERR_FORBIDDEN,
+                   "without TLS, a node talks only to processes of its own account or root on its machine: run all "
+                   "nodes under one account, or set 'cluster.tls'");
 }
 
 void net_link_write_last(struct net_link *link, struct bytes bytes)

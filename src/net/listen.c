@@ -50,7 +50,9 @@ static enum err handle_hello(struct net_link *link, const struct frame *frame, s
 
     struct net_peer *peer = NULL;
     struct why refusal = {0};
-    err = net_greet_check(link, &hello, /* expected peer: any */ NULL, &peer, &refusal);
+    err = net_link_check_account(link, &refusal);
+    if (err == OK)
+        err = net_greet_check(link, &hello, /* expected peer: any */ NULL, &peer, &refusal);
     if (err != OK) {
         if (peer != NULL) /* the refused sender is a known node */
             net_report_refused(link->net, peer->id, /* is_by_peer */ false, err, refusal.text);

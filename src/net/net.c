@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/utf8.h"
 #include "net/inner.h"
+#include "sys/account.h"
 #include "sys/clock.h"
 #include "sys/random.h"
 #include "wire/limits.h"
@@ -222,6 +223,8 @@ enum err net_start(const struct net_options *options, struct net **ret_net, stru
     net_timer_init(&net->check_timer, net->loop, on_check_timer, net);
     if (options->tls != NULL)
         err = net_tls_open(options->tls, net->cluster_id, net->name, &net->tls, why);
+    else if (!options->trusts_network)
+        net->accounts = accounts_new();
     if (err == OK)
         err = net_listen_start(net, options->listen, why);
     if (err != OK) {
@@ -250,6 +253,7 @@ void net_stop(struct net *net)
         net_link_free(CONTAINER_OF(list_first(&net->links), struct net_link, item));
 
     net_tls_close(net->tls);
+    accounts_free(net->accounts);
     mutex_done(&net->lock);
     free(net->cluster_id);
     free(net->peer_address);

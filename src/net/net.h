@@ -123,7 +123,9 @@ struct net_options {
     const char *software, *zone;      /* reported to peers; "": unknown */
     const struct net_member *members; /* borrowed for the call; may contain self */
     uint32_t members_count;
-    const struct net_tls_files *tls; /* borrowed for the call; NULL: no TLS, peers are not authenticated */
+    const struct net_tls_files *tls; /* borrowed for the call; NULL: no TLS */
+    /* Without TLS: take anyone for a node, and not only processes of this machine's own account or root. */
+    bool trusts_network;
     struct net_events events;
     /* For tests; 0: the default of limits.h. */
     size_t bulk_max_bytes;

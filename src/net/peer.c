@@ -289,6 +289,12 @@ static enum err on_outlet_frame(struct net_link *link, const struct frame *frame
     if (link->state != NET_LINK_GREETING || frame->kind != FRAME_HELLO_REPLY)
         return why_set(why, ERR_BAD_FORMAT, "an unexpected frame of kind %u from the accepting side", frame->kind);
 
+    /* Another account can listen at the port of a peer that is down. Even its refusal must have no effect. */
+    if (net_link_check_account(link, why) != OK) {
+        net_link_close(link, NET_CLOSE_REFUSED, why);
+        return OK;
+    }
+
     struct hello_reply reply;
     enum err err = hello_decode_reply(frame->body, &reply, why);
     if (err != OK)

@@ -82,7 +82,9 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
 
     if (frame->kind != FRAME_HELLO_REPLY)
         return why_set(why, ERR_BAD_FORMAT, "the reply is not from a Lethe node");
-    enum err err = hello_decode_reply(frame->body, &reply, why);
+    enum err err = net_link_check_account(link, why);
+    if (err == OK)
+        err = hello_decode_reply(frame->body, &reply, why);
     if (err != OK)
         return err;
 

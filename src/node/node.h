@@ -38,6 +38,7 @@ struct node_options {
     uint32_t members_count;
     char listen[NODE_ADDRESS_MAX_BYTES];       /* host:port for other nodes; "": none */
     char http_address[NODE_ADDRESS_MAX_BYTES]; /* host:port; reported to other nodes */
+    bool trusts_network;                       /* see struct net_options */
     /* Memory limit for each buffer of log entries: entries that wait to be written, to be sent to a peer or to be
      * applied, and the newest entries that are kept in memory. The commands of open calls may use twice as much;
      * further commands get BUSY. */

@@ -144,6 +144,19 @@ static bool is_on_wrong_listener(const struct request *req, unsigned required)
     return has_admin_listener && is_only_for_admins && exchange_of(req)->listener != LISTENER_ADMIN;
 }
 
+bool access_is_open_to(const struct request *req)
+{
+    return req->http->access->path == NULL && exchange_of(req)->account == ACCOUNT_TRUSTED;
+}
+
+static enum err refuse_account(const struct request *req, struct why *why)
+{
+    return why_set(why, ERR_FORBIDDEN,
+                   "this node has no tokens, so it serves only its own account and root%s: use one of them, as with "
+                   "sudo, or create a token with 'lethed token' and set 'auth.tokens_file'",
+                   exchange_of(req)->account == ACCOUNT_UNKNOWN ? ", and it cannot find out yours" : "");
+}
+
 /* Decides whether the request may use its route, and sets req->caller from its token. `required` is a bit mask of what
  * the route requires: ROLE_ bits, of which the token needs any one, and ACCESS_ flags. */
 static enum err check_caller(struct request *req, unsigned required, struct why *why)
@@ -151,10 +164,12 @@ static enum err check_caller(struct request *req, unsigned required, struct why 
     if (is_on_wrong_listener(req, required))
         return why_set(why, ERR_FORBIDDEN, "this route is served only at 'http.admin_listen'");
 
-    /* Without a tokens file, and on an open route, anyone is allowed. */
-    const char *header = req->headers.authorization;
-    if (req->http->access->path == NULL || (required & ACCESS_OPEN) != 0)
+    if (access_is_open_to(req) || (required & ACCESS_OPEN) != 0)
         return OK;
+    if (req->http->access->path == NULL)
+        return refuse_account(req, why);
+
+    const char *header = req->headers.authorization;
     if (header == NULL || req->headers.has_two_authorizations || !authenticate_caller(req, token_of_header(header)))
         return refuse_unauthorized(req, required, header, why);
 
@@ -199,10 +214,10 @@ static const struct token_grant *find_grant(const struct request *req, unsigned 
 }
 
 /* Returns whether the caller has one of the roles for all channels of this type whose ids begin with prefix. On a
- * node without a tokens file, everyone has. */
+ * node without a tokens file, a trusted account has. */
 static bool is_allowed(const struct request *req, unsigned roles, int type, struct bytes prefix)
 {
-    return find_grant(req, roles, type, prefix) != NULL || req->http->access->path == NULL;
+    return find_grant(req, roles, type, prefix) != NULL || access_is_open_to(req);
 }
 
 enum err access_check_channel_role(struct request *req, unsigned role, struct why *why)

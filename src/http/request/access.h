@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Authentication and authorization. The route table states which roles allow a route, and where the route names its
- * channel. Without a tokens file, every request is allowed. Thread: the request's. */
+ * channel. Without a tokens file, a trusted account may do everything. Thread: the request's. */
 #ifndef HTTP_ACCESS_H
 #define HTTP_ACCESS_H
 
@@ -24,7 +24,7 @@ enum {
 /* The tokens in use. */
 struct access {
     struct mutex lock;
-    struct tokens *tokens; /* owned, protected by lock; NULL: every request is allowed */
+    struct tokens *tokens; /* owned, protected by lock; NULL: no tokens file */
     char *path;            /* owned; NULL: no tokens file */
     atomic_uint version;   /* counts replacements of tokens */
     /* For the access log's rate limit: the current second, the lines in that second, and the lines that were skipped
@@ -40,7 +40,7 @@ MUST_USE enum err access_reload(struct access *access, struct why *why);
 
 /* Identifies the caller and checks that it has a role for the route. Sets req->caller.
  * Errors: ERR_UNAUTHORIZED  no token, or an unknown one
- *         ERR_FORBIDDEN     the token does not allow the route */
+ *         ERR_FORBIDDEN     the token does not allow the route, or the caller's account is not trusted */
 MUST_USE enum err access_check(struct request *req, struct why *why);
 /* Like access_check, but requires this role instead of the route's. For handlers whose role depends on the request. */
 MUST_USE enum err access_check_role(struct request *req, unsigned role, struct why *why);
@@ -64,6 +64,9 @@ void access_set_operator(const struct request *req, struct delete_origin *origin
 /* Returns the roles of the request's token, whatever the route; 0 if it has no valid token. The node must have a tokens
  * file. */
 unsigned access_token_roles(struct request *req);
+/* Returns whether the caller may do everything without a token: the node has no tokens file, and trusts the caller's
+ * account. */
+bool access_is_open_to(const struct request *req);
 /* Returns whether the caller has this role for all channels. */
 bool access_has_role_everywhere(const struct request *req, unsigned role);
 /* Returns whether the caller has one of the route's roles for all channels. */

@@ -137,6 +137,7 @@ static bool accept_one(struct loop *loop, int listener_index)
         return handle_accept_error(loop, error_number);
     }
 
+    accepted->account = http->accounts == NULL ? ACCOUNT_TRUSTED : accounts_find_peer(http->accounts, accepted->fd);
     limit_socket_buffers(http, accepted->fd);
     set_tcp_ack_timeout(http, accepted->fd);
 

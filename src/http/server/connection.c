@@ -296,6 +296,7 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     assert(accepted != NULL); /* the library has no listener of its own */
     connection->exchange.address = accepted->capacity.address;
     connection->exchange.listener = accepted->capacity.listener;
+    connection->exchange.account = accepted->account;
     connection->capacity = accepted->capacity;
     connection->daemon = accepted->daemon;
     free(accepted);

@@ -230,7 +230,7 @@ static enum caller_kind classify_caller(struct request *req)
     if (has_tokens_file) {
         /* A caller without a valid token gets no roles. */
         roles = access_token_roles(req);
-    } else if (req->route != NULL) {
+    } else if (req->route != NULL && access_is_open_to(req)) {
         /* Without a tokens file, the node cannot tell its callers apart. Assume that the caller has the roles that the
          * route requires. But a request that asks to wait counts as a client's, because it would occupy the operators'
          * reserve for long. */

@@ -72,6 +72,7 @@ static void stop_and_free(struct http *http)
     free(http->loops);
     free(http->shared.stats);
     access_done(&http->access);
+    accounts_free(http->accounts);
     cors_done(&http->cors);
     tls_close(http->tls);
     address_limits_done(&http->address_limits);
@@ -144,6 +145,8 @@ enum err http_start(const struct http_options *options, struct node *node, struc
     struct http *http = new_http(options, node);
     atomic_store(&http->shared.connection_limit, listen_raise_file_limit(options->max_connections));
     enum err err = access_init(&http->access, options->tokens_file, why);
+    if (http->access.path == NULL && !options->trusts_network)
+        http->accounts = accounts_new();
     if (err == OK && http->shared.has_tls)
         err = tls_open(options->tls_certificate, options->tls_key, &http->tls, why);
     if (http->tls != NULL)

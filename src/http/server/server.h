@@ -31,6 +31,7 @@ struct accepted {
     int fd;           /* owned until it is passed to the library */
     struct sockaddr_storage address;
     socklen_t address_len;
+    enum account account;     /* see struct exchange */
     struct capacity capacity; /* holds a reference to its address */
     struct daemon *daemon;    /* the daemon that will serve the connection; NULL: not chosen yet */
 };
@@ -107,6 +108,7 @@ struct http {
     char address[LISTEN_ADDRESS_SIZE], admin_address[LISTEN_ADDRESS_SIZE];
     uint8_t stats_of_route[STATS_ROUTES_MAX]; /* for each route, its index in http_stats.routes */
     struct access access;
+    struct accounts *accounts; /* owned, used by the first loop; NULL: the account of a client does not matter */
     struct cors cors;
     struct tls *tls; /* owned; NULL: plain HTTP */
     struct loop *loops;

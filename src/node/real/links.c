@@ -369,6 +369,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.starts_count = directory->starts_count;
     net.slot_count = options->slot_count;
     net.listen = options->listen;
+    net.trusts_network = options->trusts_network;
     net.peer_address = "";
     net.http_address = options->http_address;
     net.feature_level = options->feature_level;

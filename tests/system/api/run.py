@@ -47,6 +47,7 @@ MODULES = [
     "test_core_files",
     "test_crash",
     "test_access",
+    "test_accounts",
     "test_tenants",
     "test_cors",
     "test_reload",

@@ -5,8 +5,8 @@
 
 #include "unit.h"
 
-unit_suite suite_clock, suite_crash, suite_failpoint, suite_file, suite_log, suite_notify, suite_process, suite_queue,
-    suite_random, suite_signal, suite_thread;
+unit_suite suite_account, suite_clock, suite_crash, suite_failpoint, suite_file, suite_log, suite_notify, suite_process,
+    suite_queue, suite_random, suite_signal, suite_thread;
 
 /* Runs act in a child process. Returns 1 if it ended with a signal or failed. */
 int dies(void (*act)(void));

@@ -7,6 +7,7 @@
 #include "http/request/internal/address_limits.h"
 #include "http/request/internal/mailbox.h"
 #include "http/request/request.h"
+#include "sys/account.h"
 
 enum { EXCHANGE_MAGIC = 0x52455121 };
 
@@ -99,6 +100,7 @@ struct exchange {
     /* set by the server when the connection opens */
     unsigned magic;
     int listener;
+    enum account account;    /* of the client. All are trusted if the node has tokens, or trusts its network */
     struct address *address; /* usage of the client's address; holds a reference */
     struct mailbox *mailbox; /* of the event loop */
     const uint64_t *turn_ms; /* when the current turn of the event loop began */

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Asks the kernel which account of this machine owns the other end of a TCP connection. Thread: one at a time for each
+ * struct accounts. */
+#ifndef SYS_ACCOUNT_H
+#define SYS_ACCOUNT_H
+
+enum account {
+    /* The other end is on another machine or in another network namespace, no process has it open any more, or its
+     * owner has no id in the user namespace of this process. */
+    ACCOUNT_UNKNOWN,
+    ACCOUNT_OTHER,
+    ACCOUNT_TRUSTED /* the account of this process, or root */
+};
+
+struct accounts;
+
+struct accounts *accounts_new(void);
+void accounts_free(struct accounts *accounts); /* accounts may be NULL */
+/* Returns who owns the other end of the connected socket fd. An end that its server has not accepted yet is unknown. */
+enum account accounts_find_peer(struct accounts *accounts, int fd);
+
+#endif

@@ -1,0 +1,88 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Other accounts of the machine: without tokens they are no clients, and without TLS no nodes."""
+import contextlib
+import os
+import shutil
+import socket
+import tempfile
+
+from tests.lib import LETHED, PATIENCE, Cluster, Daemon, Skip, check, equal, wait_until
+
+from .contract import concrete
+from .lib import Client
+from .test_access import Guarded
+
+OTHER = 12345
+MESSAGE = "/v1/channels/2/room/messages/1"
+OPEN_PATHS = {"/livez", "/readyz", "/health", "/version", "/openapi.json", "/", "/ui", "/ui/", "/ui/{file}"}
+
+
+def require_other_account():
+    try:
+        with socket.socket() as link:
+            os.fchown(link.fileno(), OTHER, OTHER)
+    except OSError as fault:
+        raise Skip(f"only root can use another account: {fault}") from None
+
+
+@contextlib.contextmanager
+def other_account():
+    """A socket belongs to the account that creates it."""
+    os.seteuid(OTHER)
+    try:
+        yield
+    finally:
+        os.seteuid(0)
+
+
+def ask_as_other(daemon, method, target, headers=None, expect=None):
+    with other_account(), contextlib.closing(Client(daemon, record=False)) as client:
+        return client.ask(method, target, headers=headers, expect=expect)
+
+
+def test_another_account_gets_only_the_open_routes(_daemon):
+    require_other_account()
+    with Daemon() as daemon:
+        Client(daemon).send((2, "room"), "private")
+        for path, operations in daemon.ask("GET", "/openapi.json").json["paths"].items():
+            for method in {"get", "put", "post", "delete"} & set(operations):
+                target = concrete(path, channel_type=2, channel_id="room", file="app.js")
+                reply = ask_as_other(daemon, method.upper(), target)
+                equal(reply.status, 200 if path in OPEN_PATHS else 403, target)
+                check(path in OPEN_PATHS or b"sudo, or create a token" in reply.body, reply)
+        equal(daemon.ask("GET", MESSAGE, expect=200).json["payload"], "private")
+
+
+def test_a_token_or_a_trusted_network_lets_another_account_in(_daemon):
+    require_other_account()
+    with Daemon("--auth-allow-insecure") as daemon:
+        ask_as_other(daemon, "GET", "/v1/channels", expect=200)
+    with Guarded() as it:
+        ask_as_other(it.daemon, "GET", "/v1/channels", expect=401)
+        ask_as_other(it.daemon, "GET", "/v1/channels", {"Authorization": "Bearer " + it.tokens["app"]}, expect=200)
+
+
+def test_a_node_of_another_account_is_no_peer(_daemon):
+    require_other_account()
+    with tempfile.TemporaryDirectory() as folder, contextlib.closing(Cluster(folder, 2)) as cluster:
+        own, other = cluster.nodes
+        os.chmod(folder, 0o755)
+        os.chown(other.directory, OTHER, OTHER)
+        os.chown(other.config_path, OTHER, OTHER)
+        other.program = shutil.copy(LETHED, other.directory)  # the build folder may be private
+        as_other = ["setpriv", f"--reuid={OTHER}", f"--regid={OTHER}", "--clear-groups", "--pdeathsig=keep"]
+        own.start()
+        other.start(as_other)
+
+        def has_logged(node, sentence):
+            return any(sentence in line and "under one account" in line for line in node.log_text().splitlines())
+
+        for node, sentence in (own, "refusing a connection"), (own, "cannot reach"), (other, "a peer refuses this"):
+            wait_until(lambda n=node, s=sentence: has_logged(n, s), PATIENCE, f"node {node.id} logs '{sentence}'")
+        check("connected to a peer" not in own.log_text(), own.log_text())
+        check(ask_as_other(other, "GET", "/v1/cluster").status != 403, "a node refuses its own account")
+        check(other.ask("GET", "/v1/cluster").status != 403, "a node refuses root")
+
+        own.stop()
+        own.start(extra=["--auth-allow-insecure"]).wait_ready()
+        other.wait_ready()
