@@ -3282,7 +3282,8 @@ components:
         given prefix. `read` allows reading and listing messages, `write` sending them, and `delete` deleting
         them. `admin` is needed for all paths below /v1/admin. /metrics needs `metrics` or `admin`; the state
         of the cluster, its nodes and slots needs `read` or `admin`; the delete log of a channel needs `read`
-        or `delete`. The operator of a delete is the name of the token.
+        or `delete`. The operator of a delete is the name of the token. If the request names an operator too,
+        it is `TOKEN:OPERATOR`, cut to 256 bytes. The filter `operator` also matches the part before the colon.
   schemas:
     Problem:
       type: object

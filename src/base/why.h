@@ -2,7 +2,8 @@
 /* The text of an error, in a buffer of the caller. Functions that open, load, parse or validate take a
  * `struct why *` as last parameter. It may be NULL, and does not change on success.
  * Texts are lower case without a full stop. They say what is wrong first, then what to do; names stand in
- * single quotes. Thread: any. */
+ * single quotes. A text can reach the log, where no erasure follows it. So only src/http and the tools may name a
+ * channel or a user in one, and only for a fault of the request. Thread: any. */
 #ifndef BASE_WHY_H
 #define BASE_WHY_H
 

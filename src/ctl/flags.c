@@ -123,7 +123,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("clamp", 0, SWITCH, &flags->is_clamped, NULL, "allow a range to end after the last message"),
         FLAG("erase", 0, SWITCH, &flags->is_erasing, NULL, "start to purge the messages from the data files now, not within erasure.deadline; backups keep them"),
         FLAG("reason", 0, TEXT, &flags->reason, "TEXT", "reason to record in the delete log"),
-        FLAG("operator", 0, TEXT, &flags->operator_name, "NAME", "operator to record in the delete log; with a token, the token's name is recorded instead"),
+        FLAG("operator", 0, TEXT, &flags->operator_name, "NAME", "operator to record in the delete log; with a token, it is recorded as TOKEN:NAME"),
         FLAG("dry-run", 0, SWITCH, &flags->is_dry_run, NULL, "show what would be done, without doing it"),
         FLAG("yes", 'y', SWITCH, &flags->is_yes, NULL, "do not ask for confirmation"),
         FLAG("channel", 0, TEXT, &flags->channel, "TYPE/ID", "store all messages in this channel"),

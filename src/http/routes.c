@@ -71,7 +71,7 @@ const struct route routes[] = {
      .offers = {MEDIA_EVENTS, MEDIA_NDJSON}, .parameters = "position after_seq consistency max_staleness min_index"},
     {"GET", "/v1/changes", "changes", feed_run, ROLE_READ | ACCESS_IN_BODY, .offers = {MEDIA_NDJSON, MEDIA_EVENTS},
      .parameters = "channel_type channel_prefix slots from cursor"},
-    {"GET", CHANNEL "/messages:export", "export", export_run, ROLE_READ, .offers = {MEDIA_NDJSON},
+    {"GET", CHANNEL "/messages:export", "export", export_run, ROLE_READ, .offers = {MEDIA_NDJSON}, .exports = true,
      .parameters = "start_seq end_seq consistency max_staleness min_index"},
     {"GET", CHANNEL "/messages/{message_seq}", "read_one", message_run, ROLE_READ, READS,
      .offers = {MEDIA_JSON, MEDIA_RAW}, .parameters = "consistency max_staleness min_index"},
@@ -115,7 +115,7 @@ const struct route routes[] = {
     {"POST", "/v1/messages:count", "count_selected", selector_count_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
      .offers = JSON, .takes = TAKES_JSON, .members = SELECTOR},
     {"POST", "/v1/messages:export", "export_selected", selector_export_run, ROLE_READ | ACCESS_IN_BODY,
-     .offers = {MEDIA_NDJSON}, .parameters = "cursor", .takes = TAKES_JSON, .members = SELECTOR},
+     .offers = {MEDIA_NDJSON}, .parameters = "cursor", .takes = TAKES_JSON, .members = SELECTOR, .exports = true},
     {"POST", "/v1/messages:delete", "delete_selected", selector_delete_run, ROLE_DELETE | ACCESS_IN_BODY,
      .offers = JSON,
      .takes = TAKES_JSON, .members = SELECTOR " forget_channels block dry_run erase salt " DELETE_ORIGIN},
@@ -155,7 +155,7 @@ const struct route routes[] = {
      .takes = TAKES_JSON, .members = "node"},
     {"POST", "/v1/admin/delete-log:collect", "collect_delete_log", collect_delete_log_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON, .members = "force_floor slot"},
-    /* tokens that are limited to some channels are refused: an alarm can name any channel */
+    /* tokens that are limited to some channels are refused: an alarm concerns all channels */
     {"GET", "/v1/alarms", "alarms", alarms_run, ROLE_READ | ROLE_ADMIN, .offers = JSON},
     {"POST", "/v1/alarms/{alarm_id}:clear", "clear_alarm", alarm_clear_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON},
@@ -187,7 +187,7 @@ const struct route routes[] = {
     {"POST", "/v1/admin/compactions", "compact", compaction_run, ROLE_ADMIN, .offers = JSON, .takes = MAYBE_JSON,
      .members = "family node"},
     {"GET", "/v1/admin/backup", "backup", backup_run, ROLE_ADMIN, .offers = {MEDIA_RAW},
-     .parameters = "since_index slot"},
+     .parameters = "since_index slot", .exports = true},
     {"POST", "/v1/admin/backup:confirm", "confirm_backup", backup_confirm_run, ROLE_ADMIN, .offers = JSON,
      .takes = TAKES_JSON, .members = "cluster_id full ended_at"},
 

@@ -102,7 +102,7 @@ static bool may_client_see_job(struct request *req, const struct msg_delete_job 
     if (access_is_unlimited(req))
         return true;
 
-    if (!bytes_is_equal(part->origin.operator_name, bytes_of_string(req->caller.name)) || part->blocks)
+    if (!delete_is_by(&part->origin, bytes_of_string(req->caller.name)) || part->blocks)
         return false;
 
     /* A part that has ended has dropped ("withheld") its channel names, so they cannot be checked. */

@@ -314,7 +314,8 @@ static enum err outcome_to_error(const struct request *req, enum consumer_outcom
 /* Logs the creation or removal of a consumer, because a certificate of erasure depends on which consumers exist. */
 static void log_change(const struct request *req, const char *message)
 {
-    log_info("http", message, "consumer=%.*s token=%s", (int)req->name.len, (const char *)req->name.data,
+    char tag[ACCESS_TAG_SIZE];
+    log_info("http", message, "consumer=%s token=%s", access_name_tag(req, tag),
              req->caller.name == NULL ? "-" : req->caller.name);
 }
 

@@ -254,8 +254,8 @@ static bool may_see_delete(struct request *req, const struct msg_delete_record *
         return true;
 
     /* No token has requested an expiry, although a token can have the same name as its operator, "retention". */
-    bool is_own = !delete_is_by_retention(&record->origin) &&
-                  bytes_is_equal(record->origin.operator_name, bytes_of_string(req->caller.name));
+    bool is_own =
+        !delete_is_by_retention(&record->origin) && delete_is_by(&record->origin, bytes_of_string(req->caller.name));
     bool is_forgotten = record->channel.id.len == 0;
     return is_forgotten && is_own;
 }

@@ -51,6 +51,6 @@ enum stream_next events_fail(struct request *req, enum err err, const struct why
     if (err_kind(err) == ERR_KIND_REFUSED) /* temporary, such as a busy server or a missing leader */
         return STREAM_ENDS;
     log_every(/* ms */ 100, LOG_LEVEL_ERROR, "http", "a stream of events failed", "code=%s why=%s " ORIGIN_FIELDS,
-              err_slug(err), LOG_QUOTED(why->text), ORIGIN_ARGS(req->id, req->trace));
+              err_slug(err), LOG_QUOTED(reply_loggable_why(err, why->text)), ORIGIN_ARGS(req->id, req->trace));
     return STREAM_BREAKS;
 }

@@ -107,7 +107,7 @@ static enum stream_next write_next_part(struct request *req)
         return STREAM_AGAIN;
     if (err != OK) {
         log_every(/* ms */ 100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS,
-                  err_slug(err), LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
+                  err_slug(err), LOG_QUOTED(reply_loggable_why(err, why.text)), ORIGIN_ARGS(req->id, req->trace));
         return STREAM_BREAKS;
     }
 

@@ -226,23 +226,17 @@ static void count_covered(struct request *req)
 
 /* ---- changes ---------------------------------------------------------------------------------- */
 
-/* Appends " name=text" to fields, unless text is empty. */
-static void add_audit_field(struct request *req, struct buf *fields, const char *name, struct bytes text)
-{
-    if (text.len > 0)
-        buf_printf(fields, " %s=%s", name, LOG_QUOTED(arena_string(&req->arena, text)));
-}
-
-/* Adds the hold's filter and the reason to the request's line in the audit log. After a hold is lifted, that log is
- * the only record of them. */
+/* Adds the kind of the hold's filter and the reason to the request's line in the audit log. The id or prefix of the
+ * channels stays out, because no erasure reaches that log. */
 static void set_audit_fields(struct request *req, const struct hold *hold, struct bytes reason, bool is_dry_run)
 {
     struct buf fields = BUF_INIT;
     if (type_filter_is_set(hold->channel_type))
         buf_printf(&fields, " channel_type=%d", type_filter_get(hold->channel_type));
-    add_audit_field(req, &fields, "channel_prefix", hold->channel_prefix);
-    add_audit_field(req, &fields, "channel_id", hold->channel_id);
-    add_audit_field(req, &fields, "reason", reason);
+    if (hold->channel_id.len > 0 || hold->channel_prefix.len > 0)
+        buf_printf(&fields, " selects_by=%s", hold->channel_id.len > 0 ? "channel_id" : "channel_prefix");
+    if (reason.len > 0)
+        buf_printf(&fields, " reason=%s", LOG_QUOTED(arena_string(&req->arena, reason)));
     if (is_dry_run)
         buf_append_string(&fields, " dry_run=true");
 

@@ -116,10 +116,11 @@ static void reply_dry_run(struct request *req)
 static void reply_after_change(struct request *req)
 {
     const struct rules_request *state = req->state;
+    char tag[ACCESS_TAG_SIZE];
     bool exists = state->rule.name.len > 0;
     if (exists)
-        log_info("http", state->is_delete ? "removed a retention rule" : "set a retention rule", "rule=%.*s token=%s",
-                 (int)req->name.len, (const char *)req->name.data, req->caller.name == NULL ? "-" : req->caller.name);
+        log_info("http", state->is_delete ? "removed a retention rule" : "set a retention rule", "rule=%s token=%s",
+                 access_name_tag(req, tag), req->caller.name == NULL ? "-" : req->caller.name);
     reply_rule(req, exists ? &state->rule : NULL);
 }
 

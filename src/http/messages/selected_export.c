@@ -138,7 +138,7 @@ static enum err export_next_messages(struct request *req, struct selected_export
 static enum stream_next break_stream(const struct request *req, enum err err, const char *why)
 {
     log_every(/* ms */ 100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS, err_slug(err),
-              LOG_QUOTED(why), ORIGIN_ARGS(req->id, req->trace));
+              LOG_QUOTED(reply_loggable_why(err, why)), ORIGIN_ARGS(req->id, req->trace));
     return STREAM_BREAKS;
 }
 

@@ -3,15 +3,18 @@
 #include "http/request/access.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
+#include "base/utf8.h"
 #include "http/request/internal/exchange.h"
 #include "http/request/reply.h"
 #include "http/request/route.h"
 #include "sys/clock.h"
 #include "sys/log.h"
+#include "wire/level.h"
 
 enum err access_init(struct access *access, const char *path, struct why *why)
 {
@@ -266,10 +269,27 @@ void access_set_token_prefix(const struct request *req, struct selection *select
         selection->token_prefix = grant->prefix;
 }
 
-void access_set_operator(const struct request *req, struct delete_origin *origin)
+void access_set_operator(struct request *req, struct delete_origin *origin)
 {
-    if (req->caller.name != NULL)
-        origin->operator_name = bytes_of_string(req->caller.name);
+    if (req->caller.name == NULL)
+        return;
+
+    /* A node of level 1 finds the jobs and deletes of a token only by its bare name. */
+    struct bytes given = origin->operator_name;
+    origin->operator_name = bytes_of_string(req->caller.name);
+    if (given.len == 0 || bytes_is_equal(given, origin->operator_name) ||
+        !node_level_is_reached(http_node(req->http), WIRE_LEVEL_2))
+        return;
+
+    given.len = MIN(given.len, DELETE_TEXT_MAX_BYTES - origin->operator_name.len - 1);
+    while (!utf8_is_valid(given)) /* the cut has split a character */
+        given.len--;
+
+    struct buf both = BUF_INIT;
+    buf_printf(&both, "%s%c", req->caller.name, DELETE_OPERATOR_SEPARATOR);
+    buf_append_bytes(&both, given);
+    origin->operator_name = arena_copy(&req->arena, buf_bytes(&both));
+    buf_done(&both);
 }
 
 bool access_has_role_everywhere(const struct request *req, unsigned role)
@@ -306,7 +326,10 @@ static bool is_audited(const struct request *req)
 {
     unsigned roles = req->route == NULL ? 0 : req->route->access & ROLES_ALL;
 
-    /* Only routes that need `delete` or `admin`, and accept no other role, are audited. */
+    if (req->route != NULL && req->route->exports)
+        return true;
+
+    /* Of the other routes, only those that need `delete` or `admin`, and accept no other role, are audited. */
     if (roles == 0 || (roles & ~(unsigned)(ROLE_DELETE | ROLE_ADMIN)) != 0)
         return false;
 
@@ -314,25 +337,59 @@ static bool is_audited(const struct request *req)
     return is_denied || strcmp(req->route->method, "GET") != 0 || HTTP_TUNED(req->http, audit_reads);
 }
 
-/* Returns the request's path for a log line, without the query, which may hold private data. The result may be in
- * ret_text.
+const char *access_name_tag(const struct request *req, char ret_text[ACCESS_TAG_SIZE])
+{
+    uint8_t hash[TOKEN_HASH_BYTES];
+    token_hash(req->name, hash);
+    snprintf(ret_text, ACCESS_TAG_SIZE, "#%02x%02x", hash[0], hash[1]);
+    return ret_text;
+}
+
+/* Appends what a log may show of the value of a placeholder, such as "{slot}". Returns false if that is nothing. */
+static bool append_loggable_value(const struct request *req, struct bytes placeholder, struct buf *out)
+{
+    enum shown { NUMBER, SLOT, ID, TAG };
+    static const struct {
+        const char *placeholder;
+        enum shown shown;
+    } rows[] = {{"{message_seq}", NUMBER}, {"{node_id}", NUMBER}, {"{slot}", SLOT},
+                {"{job_id}", ID},          {"{delete_id}", ID},   {"{alarm_id}", ID},
+                {"{hold}", TAG},           {"{rule}", TAG},       {"{name}", TAG}};
+    char tag[ACCESS_TAG_SIZE];
+
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        if (!bytes_is_equal(placeholder, bytes_of_string(rows[i].placeholder)))
+            continue;
+        if (rows[i].shown == NUMBER || rows[i].shown == SLOT)
+            buf_printf(out, "%" PRIu64, rows[i].shown == SLOT ? req->slot : req->number);
+        else
+            buf_append_bytes(out, rows[i].shown == ID ? req->name : bytes_of_string(access_name_tag(req, tag)));
+        return true;
+    }
+    return false;
+}
+
+/* Returns the request's path for a log line, in ret_text.
  *
- * A user's name must not stay in the logs after the user is deleted. So if the path has one, this returns the route's
- * pattern, with "{from_uid}" in its place. A path that matches no route could contain anything, and becomes "-". */
+ * No erasure reaches a log, so this is the route's pattern, and never the text that the client has sent. Values that
+ * name no channel and no user are filled in, but only if the request has succeeded: otherwise they could be anything.
+ * A path that matches no route becomes "-". */
 static const char *loggable_path(const struct request *req, char ret_text[LOG_QUOTE_SIZE])
 {
     if (req->route == NULL)
         return "-";
-    if (strstr(req->route->path, "{from_uid}") != NULL)
+    if (req->status == 0 || req->status >= 400)
         return req->route->path;
 
-    const uint8_t *query = req->target.len == 0 ? NULL : memchr(req->target.data, '?', req->target.len);
-    size_t len = query == NULL ? req->target.len : (size_t)(query - req->target.data);
-    if (len >= LOG_QUOTE_SIZE)
-        len = LOG_QUOTE_SIZE - 1;
-    if (len > 0)
-        memcpy(ret_text, req->target.data, len);
-    ret_text[len] = '\0';
+    struct buf path = BUF_INIT;
+    for (const char *at = req->route->path; *at != '\0';) {
+        struct bytes part = bytes_of(at, *at == '{' ? strcspn(at, "}") + 1 : strcspn(at, "{"));
+        if (*at != '{' || !append_loggable_value(req, part, &path))
+            buf_append_bytes(&path, part);
+        at += part.len;
+    }
+    snprintf(ret_text, LOG_QUOTE_SIZE, "%s", buf_string(&path));
+    buf_done(&path);
     return ret_text;
 }
 
@@ -355,7 +412,7 @@ void access_audit(const struct request *req, const char *remote)
 
     /* status 0: the client disconnected before the reply, so the result is unknown */
     const char *result = req->status == 0 ? "unknown" : err_slug(req->err);
-    log_info("audit", "delete or admin request",
+    log_info("audit", req->route->exports ? "export" : "delete or admin request",
              "operator=%s method=%s path=%s%s%s%s status=%d result=%s " ORIGIN_FIELDS " client=%s",
              req->caller.name == NULL ? "-" : req->caller.name, req->route->method,
              LOG_QUOTED(loggable_path(req, path)), req->job[0] == '\0' ? "" : " job=", req->job,

@@ -58,9 +58,9 @@ MUST_USE enum err access_check_selection(struct request *req, const struct selec
 /* For a delete job that a limited token starts: sets selection->token_prefix to the channel prefix of the grant that
  * covers the selection. */
 void access_set_token_prefix(const struct request *req, struct selection *selection);
-/* Sets the field `operator` of a delete to the name of the caller's token, if there is one. That overrides a name in
- * the request, which cannot be trusted. */
-void access_set_operator(const struct request *req, struct delete_origin *origin);
+/* Sets the field `operator` of a delete to the name of the caller's token, if there is one. A name in the request
+ * cannot be trusted, so it only follows that of the token: "ops:maria". It is cut if both do not fit. Call this once. */
+void access_set_operator(struct request *req, struct delete_origin *origin);
 /* Returns the roles of the request's token, whatever the route; 0 if it has no valid token. The node must have a tokens
  * file. */
 unsigned access_token_roles(struct request *req);
@@ -76,8 +76,12 @@ bool access_is_unlimited(const struct request *req);
 MUST_USE enum err access_check_again(struct request *req, struct why *why);
 /* Returns whether the tokens were replaced since the request was checked. */
 bool access_is_outdated(const struct request *req);
-/* Call this when a request has ended. Writes one line to the audit log for each delete and each admin request, whatever
- * its result. Admin requests that only read are logged only if they were denied, or with the option `log.audit_reads`.
+/* Returns what a log shows in place of req->name, the name of a hold, a rule or a consumer: "#" and 16 bits of its
+ * SHA-256. That tells a few such names apart, and is too little to identify a person whom the name mentions. */
+enum { ACCESS_TAG_SIZE = sizeof("#0000") };
+const char *access_name_tag(const struct request *req, char ret_text[ACCESS_TAG_SIZE]);
+/* Call this when a request has ended. Writes one line to the audit log for each delete, export and admin request,
+ * whatever its result. Admin requests that only read are logged only if they were denied, or with the option `log.audit_reads`.
  * A denied request of any route also causes a rate-limited warning. remote is the client's address. */
 void access_audit(const struct request *req, const char *remote);
 /* Writes one line to the access log for a request that has ended, if the option `log.access` is set. remote is the

@@ -350,3 +350,8 @@ bool reply_if_unchanged(struct request *req)
     reply_send(req, 304, MEDIA_NONE);
     return true;
 }
+
+const char *reply_loggable_why(enum err err, const char *text)
+{
+    return reply_status_of(err) >= 500 ? text : "-";
+}

@@ -52,5 +52,7 @@ void reply_header(struct request *req, const char *name, const char *value);
 void reply_set_applied_header(struct request *req, uint64_t applied_index);
 /* Returns whether an If-None-Match header names this tag. */
 bool reply_etag_matches(const char *header, const char *tag);
+/* Returns the text of an error for the log, or "-" if the request is at fault: such a text can quote its names. */
+const char *reply_loggable_why(enum err err, const char *text);
 
 #endif

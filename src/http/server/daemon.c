@@ -19,12 +19,13 @@
 #include "http/server/server.h"
 #include "sys/log.h"
 
-/* Callback of libmicrohttpd for its own messages. Passes their first line to the debug log. */
+/* Callback of libmicrohttpd for its own messages. Passes their first line to the debug log, without the values, which
+ * can be parts of a request. */
 static void on_library_log(void *cls, const char *format, va_list args)
 {
     char text[256];
-    (void)cls;
-    vsnprintf(text, sizeof(text), format, args);
+    (void)cls, (void)args;
+    snprintf(text, sizeof(text), "%s", format);
     text[strcspn(text, "\r\n")] = '\0';
     log_every(1000, LOG_LEVEL_DEBUG, "http", "message of the HTTP library", "text=%s", LOG_QUOTED(text));
 }

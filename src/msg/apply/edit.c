@@ -29,8 +29,8 @@ struct edit_target {
 static enum err message_read_error(const struct head *head, enum err err, uint64_t seq, struct why *why)
 {
     return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
-                   "cannot read message %" PRIu64 " of channel %u/'%.*s' in slot %u", seq, head->channel.type,
-                   (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
+                   "cannot read message %" PRIu64 " of a channel of type %u in slot %u", seq, head->channel.type,
+                   head->slot);
 }
 
 /* An edit with `erase` repeats the message's last edit, and was therefore marked as a duplicate. But if the last edit

@@ -91,8 +91,8 @@ struct channel_rows head_rows(const struct msg *msg, const struct head *head)
 
 static enum err head_read_error(const struct head *head, enum err err, const char *what, struct why *why)
 {
-    return why_set(why, err, "cannot read the %s of channel %u/'%.*s' in slot %u", what, head->channel.type,
-                   (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
+    return why_set(why, err, "cannot read the %s of a channel of type %u in slot %u", what, head->channel.type,
+                   head->slot);
 }
 
 /* Fills head from its channel row. The head keeps copies of the row's byte strings. */

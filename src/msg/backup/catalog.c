@@ -192,9 +192,9 @@ static enum err check_channels(const struct msg_catalog *catalog, struct why *wh
     for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
         if (ranges_size(&channel->deleted) != channel->row.deleted_count ||
             channel->edits_count != channel->row.edited_count)
-            return why_set(why, ERR_CORRUPT, "the deletes and edits of channel %u/%.*s in slot %u do not match its row",
-                           channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data,
-                           catalog->scope.slot);
+            return why_set(why, ERR_CORRUPT,
+                           "the deletes and edits of a channel of type %u in slot %u do not match its row",
+                           channel->name.type, catalog->scope.slot);
     return OK;
 }
 
@@ -270,7 +270,7 @@ enum err msg_catalog_end(const struct msg_catalog *catalog, struct backup_counts
         return OK;
     for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
         if (!message_sum_is_equal(channel->received, channel->existing))
-            return why_set(why, ERR_CORRUPT, "the messages of channel %u/%.*s in slot %u do not match its totals",
-                           channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data, slot);
+            return why_set(why, ERR_CORRUPT, "the messages of a channel of type %u in slot %u do not match its totals",
+                           channel->name.type, slot);
     return OK;
 }

@@ -256,8 +256,8 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_
         store_get_message(sender->store, sender->snapshot, sender->slot, channel, cursor_seq + 1, &sender->value, &row);
     if (err == ERR_NOT_FOUND)
         return skip_to_next_channel(writer, channel, ret_has_more, why);
-    return why_set(why, err == OK ? ERR_CORRUPT : err, "message %" PRIu64 " of channel %u/%.*s is damaged",
-                   cursor_seq + 1, channel.type, (int)channel.id.len, (const char *)channel.id.data);
+    return why_set(why, err == OK ? ERR_CORRUPT : err, "message %" PRIu64 " of a channel of type %u is damaged",
+                   cursor_seq + 1, channel.type);
 }
 
 enum err sender_add_messages(struct chunk_writer *writer, struct why *why)

@@ -11,8 +11,8 @@ enum err view_fault(const struct view *view, enum err err, const char *what, uin
 {
     if (err == ERR_NOT_FOUND)
         err = ERR_CORRUPT; /* the row must exist */
-    return why_set(why, err, "cannot read %s at seq %" PRIu64 " of channel %u/'%.*s' in slot %u", what, seq,
-                   view->channel.type, (int)view->channel.id.len, (const char *)view->channel.id.data, view->slot);
+    return why_set(why, err, "cannot read %s at seq %" PRIu64 " of a channel of type %u in slot %u", what, seq,
+                   view->channel.type, view->slot);
 }
 
 struct channel_rows view_rows(const struct view *view)

@@ -26,8 +26,6 @@
 
 enum { USER_CACHE_SIZE = 1024 };
 
-#define NO_CHANNEL ((struct channel){0})
-
 struct row_check {
     struct store *store;             /* borrowed */
     struct store_snapshot *snapshot; /* borrowed */
@@ -68,10 +66,9 @@ struct channel_check_walk {
     bool has_reached_channel_last_seq; /* the walk has reached last_seq of the channel row */
 };
 
-/* Marks the slot as inconsistent. Only the text of the first inconsistency is kept. It names `channel`, which is
- * NO_CHANNEL if the inconsistency concerns the whole slot. */
-static void PRINTF_LIKE(3, 4)
-    report_inconsistency(struct row_check *check, struct channel channel, const char *format, ...)
+/* Marks the slot as inconsistent. Only the text of the first inconsistency is kept. It is logged, so it must not
+ * name a channel. */
+static void PRINTF_LIKE(2, 3) report_inconsistency(struct row_check *check, const char *format, ...)
 {
     check->ret->is_consistent = false;
     if (check->ret->inconsistency[0] != '\0')
@@ -83,10 +80,7 @@ static void PRINTF_LIKE(3, 4)
     vsnprintf(text, sizeof(text), format, args);
     va_end(args);
 
-    enum { SHOWN_ID_BYTES = 64 };
-    int id_len = (int)(MIN(channel.id.len, SHOWN_ID_BYTES));
-    snprintf(check->ret->inconsistency, sizeof(check->ret->inconsistency), "slot %u channel %u/'%.*s': %s", check->slot,
-             channel.type, id_len, id_len == 0 ? "" : (const char *)channel.id.data, text);
+    snprintf(check->ret->inconsistency, sizeof(check->ret->inconsistency), "slot %u: %s", check->slot, text);
 }
 
 static void add_to_digest(struct row_check *check, struct hash128 hash)
@@ -134,7 +128,7 @@ static void check_totals_if_at_channel_last_seq(struct row_check *check, struct 
         return;
     walk->has_reached_channel_last_seq = true;
     if (!totals_is_equal(walk->totals, walk->channel_row.totals_at_last))
-        report_inconsistency(check, walk->channel, "totals of the channel row at %" PRIu64, walk->channel_row.last_seq);
+        report_inconsistency(check, "totals of the channel row at %" PRIu64, walk->channel_row.last_seq);
 }
 
 static void read_next_deleted_range(struct channel_check_walk *walk)
@@ -157,7 +151,7 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     enum err err =
         store_get_channel(check->store, check->snapshot, check->slot, walk->channel, &check->value, &walk->channel_row);
     if (err == ERR_NOT_FOUND) {
-        report_inconsistency(check, walk->channel, "rows without a channel row");
+        report_inconsistency(check, "rows without a channel row");
         walk->channel_row = (struct row_channel){0};
     } else if (err != OK) {
         return set_read_error(check, err, "channels", why);
@@ -167,7 +161,7 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     /* Skipped seqs are stored as deleted ranges, so deleted_count must include them. */
     uint64_t skipped_seqs = skipped_in(walk->channel_row.skipped, (struct range){1, MSG_SEQ_MAX});
     if (skipped_seqs > walk->channel_row.deleted_count)
-        report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped_seqs);
+        report_inconsistency(check, "%" PRIu64 " skipped seqs", skipped_seqs);
     /* These slices point into check->value, which is reused. */
     walk->channel_row.retention = walk->channel_row.skipped = BYTES_NONE;
 
@@ -188,18 +182,17 @@ static void walk_deleted_range(struct row_check *check, struct channel_check_wal
     /* The range must begin exactly at next_seq. It must not follow another range directly, because the two would have
      * been merged. */
     if (deleted_range->start > deleted_range->end || deleted_range->start < walk->next_seq) {
-        report_inconsistency(check, walk->channel, "deleted range %" PRIu64 "-%" PRIu64 " overlaps",
-                             deleted_range->start, deleted_range->end);
+        report_inconsistency(check, "deleted range %" PRIu64 "-%" PRIu64 " overlaps", deleted_range->start,
+                             deleted_range->end);
     } else if (deleted_range->start > walk->next_seq) {
-        report_inconsistency(check, walk->channel, "hole from %" PRIu64 " to deleted range %" PRIu64, walk->next_seq,
+        report_inconsistency(check, "hole from %" PRIu64 " to deleted range %" PRIu64, walk->next_seq,
                              deleted_range->start);
     } else if (deleted_range->start > 1 && deleted_range->start == walk->previous_range_end + 1) {
-        report_inconsistency(check, walk->channel, "deleted range %" PRIu64 " touches the one before",
-                             deleted_range->start);
+        report_inconsistency(check, "deleted range %" PRIu64 " touches the one before", deleted_range->start);
     }
 
     if (!totals_is_equal(deleted_range->before_start, walk->totals))
-        report_inconsistency(check, walk->channel, "totals before deleted range %" PRIu64, deleted_range->start);
+        report_inconsistency(check, "totals before deleted range %" PRIu64, deleted_range->start);
 
     /* Recompute what the channel row should say about deleted ranges. end_walk compares it with the stored row. */
     row_channel_note_deleted_range(&walk->expected_row, deleted_range);
@@ -231,10 +224,10 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     if (walk->edits == NULL)
         walk->edits = store_iter_edits(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX);
     if (!next_edit_matches(walk->edits, seq, edit))
-        report_inconsistency(check, walk->channel, "the index lacks the edit of message %" PRIu64, seq);
+        report_inconsistency(check, "the index lacks the edit of message %" PRIu64, seq);
     /* An edit also writes the channel row, so the row cannot be older than the edit. */
     if (edit->log_index > walk->channel_row.log_index)
-        report_inconsistency(check, walk->channel, "the edit of message %" PRIu64 " is above the channel row", seq);
+        report_inconsistency(check, "the edit of message %" PRIu64 " is above the channel row", seq);
 
     /* Running totals count the message as it was first stored, but walk_message is about to add the edited message. So
      * subtract the excess. */
@@ -255,11 +248,11 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
     while (walk->has_next_deleted_range && walk->next_deleted_range.start <= seq)
         walk_deleted_range(check, walk);
     if (seq < walk->next_seq) {
-        report_inconsistency(check, walk->channel, "message %" PRIu64 " lies inside a deleted range", seq);
+        report_inconsistency(check, "message %" PRIu64 " lies inside a deleted range", seq);
         return;
     }
     if (seq > walk->next_seq)
-        report_inconsistency(check, walk->channel, "hole from %" PRIu64 " to %" PRIu64, walk->next_seq, seq);
+        report_inconsistency(check, "hole from %" PRIu64 " to %" PRIu64, walk->next_seq, seq);
 
     /* The totals so far plus this message must give the running totals in its row. */
     if (row->edit.log_index != 0)
@@ -267,15 +260,15 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
     walk->totals.bytes += row->body.payload.len;
     walk->totals.digest = hash128_add(walk->totals.digest, hash);
     if (!totals_is_equal(walk->totals, row->totals)) {
-        report_inconsistency(check, walk->channel, "totals do not continue at %" PRIu64, seq);
+        report_inconsistency(check, "totals do not continue at %" PRIu64, seq);
         walk->totals = row->totals; /* so that the later messages do not all fail too */
     }
 
     if (row->timestamp_ms < walk->last_timestamp_ms || row->message_id <= walk->last_message_id)
-        report_inconsistency(check, walk->channel, "timestamp or id falls at %" PRIu64, seq);
+        report_inconsistency(check, "timestamp or id falls at %" PRIu64, seq);
 
     if (message_id_slot(row->message_id) != check->slot || message_id_log_index(row->message_id) > check->applied.index)
-        report_inconsistency(check, walk->channel, "message %" PRIu64 " is above the applied index", seq);
+        report_inconsistency(check, "message %" PRIu64 " is above the applied index", seq);
 
     walk->last_timestamp_ms = row->timestamp_ms;
     walk->last_message_id = row->message_id;
@@ -292,25 +285,25 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
         walk_deleted_range(check, walk);
 
     if (walk->has_channel_row && !walk->has_reached_channel_last_seq) {
-        report_inconsistency(check, walk->channel, "rows end at %" PRIu64 ", the channel row says %" PRIu64,
-                             walk->next_seq - 1, walk->channel_row.last_seq);
+        report_inconsistency(check, "rows end at %" PRIu64 ", the channel row says %" PRIu64, walk->next_seq - 1,
+                             walk->channel_row.last_seq);
     }
     if (walk->deleted_count != walk->channel_row.deleted_count ||
         walk->deleted_bytes != walk->channel_row.deleted_bytes) {
-        report_inconsistency(check, walk->channel, "%" PRIu64 " seqs in deleted ranges, the channel row says %" PRIu64,
+        report_inconsistency(check, "%" PRIu64 " seqs in deleted ranges, the channel row says %" PRIu64,
                              walk->deleted_count, walk->channel_row.deleted_count);
     }
 
     struct range stored = walk->channel_row.longest_deleted, found = walk->expected_row.longest_deleted;
     bool has_same_longest = found.start == stored.start && found.end == stored.end;
     if (walk->expected_row.first_deleted_end != walk->channel_row.first_deleted_end || !has_same_longest)
-        report_inconsistency(check, walk->channel, "the channel row names other deleted ranges");
+        report_inconsistency(check, "the channel row names other deleted ranges");
 
     if (walk->channel_row.log_index > check->applied.index)
-        report_inconsistency(check, walk->channel, "the channel row is above the applied index");
+        report_inconsistency(check, "the channel row is above the applied index");
     if (walk->edited_count != walk->channel_row.edited_count) {
-        report_inconsistency(check, walk->channel, "%" PRIu64 " edited messages, the channel row says %" PRIu64,
-                             walk->edited_count, walk->channel_row.edited_count);
+        report_inconsistency(check, "%" PRIu64 " edited messages, the channel row says %" PRIu64, walk->edited_count,
+                             walk->channel_row.edited_count);
     }
 
     enum err err = store_iter_done(walk->deleted_ranges), edits_err = store_iter_done(walk->edits);
@@ -339,9 +332,9 @@ static enum err check_sender_row(struct row_check *check, struct channel channel
         return set_read_error(check, err, "users", why);
 
     if (err == ERR_NOT_FOUND || row.first_seq > seq)
-        report_inconsistency(check, channel, "the user of message %" PRIu64 " has no row for it", seq);
+        report_inconsistency(check, "the user of message %" PRIu64 " has no row for it", seq);
     else if (row.is_idle)
-        report_inconsistency(check, channel, "the user of message %" PRIu64 " is marked as idle", seq);
+        report_inconsistency(check, "the user of message %" PRIu64 " is marked as idle", seq);
     check->checked_pairs[hash % USER_CACHE_SIZE] = hash;
     return OK;
 }
@@ -352,7 +345,7 @@ static enum err check_ttl(struct row_check *check, struct channel channel, uint6
 {
     enum err err = store_find_ttl(check->store, check->snapshot, check->slot, channel, seq, row);
     if (err == ERR_NOT_FOUND)
-        report_inconsistency(check, channel, "message %" PRIu64 " is not in the index of ttls", seq);
+        report_inconsistency(check, "message %" PRIu64 " is not in the index of ttls", seq);
     return err == OK || err == ERR_NOT_FOUND ? OK : set_read_error(check, err, "index of ttls", why);
 }
 
@@ -471,7 +464,7 @@ static enum err check_has_channel(struct row_check *check, struct channel channe
     struct row_channel row;
     enum err err = store_get_channel(check->store, check->snapshot, check->slot, channel, &check->value, &row);
     if (err == ERR_NOT_FOUND)
-        report_inconsistency(check, channel, "a deleted range without a channel row");
+        report_inconsistency(check, "a deleted range without a channel row");
     return err == OK || err == ERR_NOT_FOUND ? OK : set_read_error(check, err, "channels", why);
 }
 
@@ -512,8 +505,7 @@ static enum err check_index_row_count(struct row_check *check, struct store_iter
 
     enum err iter_err = store_iter_done(iter);
     if (err == OK && iter_err == OK && count != expected_rows)
-        report_inconsistency(check, NO_CHANNEL, "the %s has %" PRIu64 " rows, not %" PRIu64, name, count,
-                             expected_rows);
+        report_inconsistency(check, "the %s has %" PRIu64 " rows, not %" PRIu64, name, count, expected_rows);
     return loop_or_iter_error(check, err, iter_err, name, why);
 }
 
@@ -535,13 +527,13 @@ static enum err check_delete_log(struct row_check *check, const struct slot_stat
 
         /* The record is wrong if it should have been removed already, or if its log entry has not been applied yet. */
         if (floor_removes(state->floor, record) || record->log_index > check->applied.index)
-            report_inconsistency(check, record->channel, "delete record %" PRIu64 " out of bounds", record->log_index);
+            report_inconsistency(check, "delete record %" PRIu64 " out of bounds", record->log_index);
         err = count_row_as_read(check, record->ranges_count * sizeof(*record->ranges), why);
     }
 
     enum err iter_err = store_iter_done(iter);
     if (err == OK && iter_err == OK && kept_count != state->floor.kept_count)
-        report_inconsistency(check, NO_CHANNEL, "%" PRIu64 " delete records below the floor", kept_count);
+        report_inconsistency(check, "%" PRIu64 " delete records below the floor", kept_count);
     return loop_or_iter_error(check, err, iter_err, "delete log", why);
 }
 
@@ -568,7 +560,7 @@ static enum err sum_dedup(struct row_check *check, const struct slot_state *stat
         while (i < state->generations_count && state->generations[i].id != generation)
             i++;
         if (i == state->generations_count) {
-            report_inconsistency(check, channel, "a dedup row of the dead generation %" PRIu64, generation);
+            report_inconsistency(check, "a dedup row of the dead generation %" PRIu64, generation);
             continue;
         }
 
@@ -592,8 +584,7 @@ static enum err check_dedup(struct row_check *check, const struct slot_state *st
     for (uint32_t i = 0; i < state->generations_count; i++) {
         if (found[i].rows != state->generations[i].rows ||
             !hash128_is_equal(found[i].digest, state->generations[i].digest)) {
-            report_inconsistency(check, NO_CHANNEL, "dedup generation %" PRIu64 " has other rows",
-                                 state->generations[i].id);
+            report_inconsistency(check, "dedup generation %" PRIu64 " has other rows", state->generations[i].id);
         }
     }
     return OK;
@@ -627,7 +618,7 @@ static enum err check_jobs(struct row_check *check, struct why *why)
     if (iter_err != OK)
         return set_read_error(check, iter_err, "delete jobs", why);
     if (index_rows != expected_rows)
-        report_inconsistency(check, NO_CHANNEL, "the indexes of jobs have %" PRIu64 " rows, not %" PRIu64, index_rows,
+        report_inconsistency(check, "the indexes of jobs have %" PRIu64 " rows, not %" PRIu64, index_rows,
                              expected_rows);
     return OK;
 }
@@ -660,7 +651,7 @@ static enum err check_user_rows(struct row_check *check, struct why *why)
         struct channel channel = store_iter_channel(iter);
         add_to_digest(check, row_user_channel_hash(check->slot, channel, from_uid, row));
         if (user_row_changed_index(row) > check->applied.index)
-            report_inconsistency(check, channel, "a row of a user is above the applied index");
+            report_inconsistency(check, "a row of a user is above the applied index");
         err = count_row_as_read(check, from_uid.len, why);
     }
 
@@ -696,12 +687,12 @@ static enum err sum_slot_values(struct row_check *check, struct slot_state *ret_
 static void check_counts(struct row_check *check, const struct slot_state *state)
 {
     if (state->channels != check->ret->channels) {
-        report_inconsistency(check, NO_CHANNEL, "%" PRIu64 " channels, the slot says %" PRIu64, check->ret->channels,
+        report_inconsistency(check, "%" PRIu64 " channels, the slot says %" PRIu64, check->ret->channels,
                              state->channels);
     }
     if (state->delete_records != check->ret->delete_records) {
-        report_inconsistency(check, NO_CHANNEL, "%" PRIu64 " delete records, the slot says %" PRIu64,
-                             check->ret->delete_records, state->delete_records);
+        report_inconsistency(check, "%" PRIu64 " delete records, the slot says %" PRIu64, check->ret->delete_records,
+                             state->delete_records);
     }
 }
 

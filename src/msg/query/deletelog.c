@@ -41,7 +41,7 @@ static bool matches_query(const struct msg_deletes_query *query, const struct ro
         return false;
     if (query->until_ms != 0 && row->deleted_at_ms > query->until_ms)
         return false;
-    if (query->operator_name.len != 0 && !bytes_is_equal(row->origin.operator_name, query->operator_name))
+    if (query->operator_name.len != 0 && !delete_is_by(&row->origin, query->operator_name))
         return false;
     return query->reason.len == 0 || bytes_is_equal(row->origin.reason, query->reason);
 }

@@ -304,7 +304,7 @@ static enum err list_running(struct job_page_search *listing)
 static bool belongs_to_list(struct job_page_search *listing, const struct row_delete_job *row)
 {
     const struct msg_jobs_query *query = listing->query;
-    if (query->operator_name.len > 0 && !bytes_is_equal(query->operator_name, row->origin.operator_name))
+    if (query->operator_name.len > 0 && !delete_is_by(&row->origin, query->operator_name))
         return false;
 
     struct msg_delete_job item = describe_job(listing, row);

@@ -163,7 +163,7 @@ static struct running_job *job_new(struct delete_jobs_work *work, struct bytes i
     *job = (struct running_job){.state = JOB_DELETING,
                                 .id = copy_of(id),
                                 .users = intern_add(&work->users, selection->from_uid),
-                                .operator_hash = hash128_of(origin->operator_name, 0).low,
+                                .operator_hash = hash128_of(delete_token_name(origin), 0).low,
                                 .wants_forget = selection->forget_channels,
                                 .begin_index = begin_index,
                                 .began_ms = began_ms};

@@ -48,6 +48,7 @@ MODULES = [
     "test_crash",
     "test_access",
     "test_accounts",
+    "test_log_names",
     "test_tenants",
     "test_cors",
     "test_reload",

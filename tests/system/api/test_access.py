@@ -27,6 +27,7 @@ from tests.lib import (
 
 from .lib import MAKE_CERTS, Client, raw
 
+CHANNEL = "/v1/channels/{channel_type}/{channel_id}"  # as the log has it
 ROLES = {"ops": "admin,metrics", "app": "read,write", "part": "read@2/room-,delete@2/room-"}
 
 
@@ -128,11 +129,11 @@ def test_operator_of_edits(_daemon):
         listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes?include_automatic=true", expect=200).json[
             "deletes"
         ]
-        equal([row["operator"] for row in listed], ["editor"] * 2)
+        equal([row["operator"] for row in listed], ["editor", "editor:somebody"])
 
 
 def test_operator_of_deletes(_daemon):
-    """The delete log and the audit log have the name of the token, whatever the request says."""
+    """The delete log has the name of the token before the one that the request gives. The audit log has the first."""
     with Guarded() as it:
         it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "secret-payload"}, expect=201)
         done = it.ask(
@@ -145,19 +146,39 @@ def test_operator_of_deletes(_daemon):
         it.ask("app", "POST", "/v1/channels/2/room-1/deletes", {"keep": 0}, expect=403)
         it.ask("ops", "POST", "/v1/admin/delete-log:collect", {}, expect=200)
         listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes", expect=200).json["deletes"]
-        equal([row["operator"] for row in listed], ["part"])
+        equal([row["operator"] for row in listed], ["part:somebody"])
         it.ask("part", "GET", f"/v1/deletes/{done.json['delete_id']}", expect=200)
         logged(
             it.daemon,
             "audit",
-            "operator=part method=POST path=/v1/channels/2/room-1/deletes status=200 result=ok request_id="
+            f"operator=part method=POST path={CHANNEL}/deletes status=200 result=ok request_id="
             + done.headers["x-request-id"],
-            "operator=app method=POST path=/v1/channels/2/room-1/deletes status=403 result=forbidden request_id=",
+            f"operator=app method=POST path={CHANNEL}/deletes status=403 result=forbidden request_id=",
             "operator=ops method=POST path=/v1/admin/delete-log:collect status=200 result=ok request_id=",
         )
         log = it.daemon.log_text()
         for secret in [*it.tokens.values(), "c2VjcmV0LXBheWxvYWQ", "secret-payload"]:
             check(secret not in log, "a secret in the log")
+
+
+def test_a_token_owns_what_it_does_for_an_operator(_daemon):
+    it = Guarded()
+    it.tokens["other"] = make_token("other", "read@2/room-,delete@2/room-", it.file)
+    with it:
+        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "x"}, expect=201)
+        selector = {"channel_type": 2, "channel_prefix": "room-"}
+        job = it.ask("part", "POST", "/v1/messages:delete", {**selector, "operator": "other"}, expect=202).json["id"]
+        it.ask("other", "GET", f"/v1/jobs/{job}", expect=404)
+        equal(it.ask("other", "GET", "/v1/jobs", expect=200).json["jobs"], [])
+        equal([one["id"] for one in it.ask("part", "GET", "/v1/jobs", expect=200).json["jobs"]], [job])
+        wait_until(lambda: it.ask("part", "GET", f"/v1/jobs/{job}").json["state"] == "done", 60, "the job ends")
+
+        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "x"}, expect=201)
+        it.ask("part", "POST", "/v1/channels/2/room-1/deletes", {"keep": 0, "operator": "é" * 128}, expect=200)
+        both = ["part:other", "part:" + "é" * 125]
+        for name, wanted in ("part", both), ("part:other", both[:1]), ("other", []), ("par", []):
+            listed = it.ask("app", "GET", f"/v1/deletes?operator={name}", expect=200).json["deletes"]
+            equal([row["operator"] for row in listed], wanted, name)
 
 
 def test_limited_tokens_learn_nothing_of_other_channels(_daemon):
@@ -412,7 +433,7 @@ def test_access_log(_daemon):
         line = logged(
             it.daemon,
             "access",
-            "token=app method=POST path=/v1/channels/2/room%201/messages status=201 code=ok"
+            "token=app method=POST path=/v1/channels/{channel_type}/{channel_id}/messages status=201 code=ok"
             f" bytes={len(sent.body)} us=",
             "status=404 code=seq_not_found",
             "token=- method=GET path=/v1/channels status=401 code=unauthorized",

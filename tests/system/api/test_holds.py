@@ -278,7 +278,7 @@ def test_only_admin_learns_why(_daemon):
         equal(it.ask("both", "POST", path + "/deletes", {"keep": 0}, expect=423).json["hold"], "secret")
         equal(it.ask("ops", "DELETE", HOLDS + "/secret?reason=all%20over", expect=200).json["operator"], "ops")
         for line in (
-            f'operator=ops method=PUT path={HOLDS}/secret channel_prefix=room- reason="secret suit" status=200',
-            f'operator=ops method=DELETE path={HOLDS}/secret reason="all over" status=200',
+            f'operator=ops method=PUT path={HOLDS}/#2bb8 selects_by=channel_prefix reason="secret suit" status=200',
+            f'operator=ops method=DELETE path={HOLDS}/#2bb8 reason="all over" status=200',
         ):
             wait_until(lambda: line in it.daemon.log_text(), PATIENCE, "the audit log has " + line)

@@ -319,10 +319,11 @@ START_TEST(denied_requests_are_logged)
     size_t len = fread(text, 1, sizeof(text) - 1, log);
     text[len] = '\0';
     fclose(log);
-    static const char *const wanted[] = {"operator=read method=GET path=/v1/admin/config status=403 ",
-                                         "operator=- method=GET path=/v1/admin/config status=401 ",
-                                         "operator=write method=DELETE path=/v1/channels/2/c/retention status=403 ",
-                                         "operator=admin method=POST path=/v1/admin/log:compact status=200 "};
+    static const char *const wanted[] = {
+        "operator=read method=GET path=/v1/admin/config status=403 ",
+        "operator=- method=GET path=/v1/admin/config status=401 ",
+        "operator=write method=DELETE path=/v1/channels/{channel_type}/{channel_id}/retention status=403 ",
+        "operator=admin method=POST path=/v1/admin/log:compact status=200 "};
     for (size_t i = 0; i < ARRAY_LEN(wanted); i++)
         ck_assert_msg(strstr(text, wanted[i]) != NULL, "%s is not in\n%s", wanted[i], text);
     ck_assert_ptr_null(strstr(text, "path=/v1/jobs"));

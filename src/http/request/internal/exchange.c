@@ -196,6 +196,7 @@ void exchange_free_all_but_reply(struct exchange *ex)
     struct arena old_arena = ex->req.arena;
     ex->req.arena = (struct arena){.budget = &ex->budget};
     ex->req.target = arena_copy(&ex->req.arena, ex->req.target);
+    ex->req.name = arena_copy(&ex->req.arena, ex->req.name);
     if (ex->req.caller.name != NULL)
         ex->req.caller.name = arena_string(&ex->req.arena, bytes_of_string(ex->req.caller.name));
     if (ex->req.audit_fields != NULL)
