@@ -182,10 +182,10 @@ storage:
 
 # Access control.
 auth:
-  # File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: no authentication.
+  # File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: the node serves only its own account and root.
   # Must be a string. Applied by a restart.
   #tokens_file: ""
-  # Allow clients on other machines to connect without access tokens, and nodes on other machines without TLS. Only for trusted networks.
+  # Allow other accounts and other machines to connect as clients without access tokens, and as nodes without TLS. Only for trusted networks.
   # Must be true or false. Applied by a restart.
   #allow_insecure: false
 

@@ -24,7 +24,7 @@ enum {
 enum members_state {
     MEMBERS_ACTIVE = 1,
     MEMBERS_DRAINING = 2, /* leads no slots, and hands over each replica that another node can hold */
-    MEMBERS_LEAVING = 3,  /* as DRAINING; becomes REMOVED when it holds no slots */
+    MEMBERS_LEAVING = 3,  /* as DRAINING; becomes REMOVED when it holds no slots, and is purged or down */
     MEMBERS_REMOVED = 4   /* its id cannot be used again */
 };
 

@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include "wire/level.h"
 
 enum { SHOWN_MOVES = 12, ADDRESS_MAX_BYTES = 255, REPLICAS_MAX = 7 };
 
@@ -305,11 +306,30 @@ int ctl_run_node_add(struct ctl *ctl)
     return add_node(ctl, /* replaced_id */ 0, ctl->words[0]);
 }
 
-static void remind_to_erase_disk(const struct ctl *ctl)
+/* Whether the node is known to run, with a build that purges its files when it leaves. */
+static bool would_purge(struct ctl *ctl, uint64_t id)
 {
-    if (!ctl->flags.is_dry_run)
-        ctl_print_stderr("The disk of the removed node still has messages, and later deletes do not reach them.\n"
-                         "When the change is done, stop the node and erase its data directory.\n");
+    enum { SILENT_MS = 5000 }; /* a draining node has the same state whether it is up or down */
+    json_t *cluster = NULL;
+    bool ret = false;
+    (void)ctl_get_quietly(ctl, "/v1/cluster", &cluster);
+    JTREE_EACH (node, json_object_get(cluster, "nodes")) {
+        if (jtree_get_u64(node, "id", 0) == id)
+            ret = strcmp(jtree_get_text(node, "state", ""), "down") != 0 &&
+                  jtree_get_u64(node, "last_contact_ms", /* if null */ UINT64_MAX) < SILENT_MS &&
+                  jtree_get_u64(node, "feature_level", 0) >= WIRE_LEVEL_2;
+    }
+    json_decref(cluster);
+    return ret;
+}
+
+static void remind_to_erase_disk(const struct ctl *ctl, bool purges)
+{
+    if (ctl->flags.is_dry_run)
+        return;
+    ctl_print_stderr("%s\nWhen the change is done, stop the node and erase its data directory.\n",
+                     purges ? "If the removed node runs until the change is done, its files have no messages any more."
+                            : "The disk of the removed node still has messages, and later deletes do not reach them.");
 }
 
 /* Runs `node replace OLD [NAME@]HOST:PORT`. One request adds the new node and removes the old one. */
@@ -317,10 +337,13 @@ int ctl_run_node_replace(struct ctl *ctl)
 {
     uint64_t old = 0;
     int code = ctl_find_node(ctl, ctl->words[0], &old);
+    if (code != CTL_OK)
+        return code;
+
+    bool purges = would_purge(ctl, old);
+    code = add_node(ctl, old, ctl->words[1]);
     if (code == CTL_OK)
-        code = add_node(ctl, old, ctl->words[1]);
-    if (code == CTL_OK)
-        remind_to_erase_disk(ctl);
+        remind_to_erase_disk(ctl, purges);
     return code;
 }
 
@@ -333,6 +356,7 @@ static int change_node(struct ctl *ctl, const char *verb, const char *warning, c
     if (code != CTL_OK)
         return code;
 
+    bool purges = verb == NULL && would_purge(ctl, id);
     struct change change = {.method = CLIENT_DELETE, .path = BUF_INIT, .warning = warning, .question = question};
     buf_printf(&change.path, "/v1/admin/nodes/%" PRIu64, id);
     if (verb != NULL) {
@@ -340,7 +364,10 @@ static int change_node(struct ctl *ctl, const char *verb, const char *warning, c
         change.body = json_object();
         buf_printf(&change.path, ":%s", verb);
     }
-    return run_and_free_change(ctl, &change);
+    code = run_and_free_change(ctl, &change);
+    if (code == CTL_OK && verb == NULL)
+        remind_to_erase_disk(ctl, purges);
+    return code;
 }
 
 int ctl_run_node_drain(struct ctl *ctl)
@@ -358,12 +385,9 @@ int ctl_run_node_undrain(struct ctl *ctl)
 
 int ctl_run_node_remove(struct ctl *ctl)
 {
-    int code =
-        change_node(ctl, /* verb */ NULL, "The node is removed permanently: its id and its data cannot be used again.",
-                    "Remove the node?");
-    if (code == CTL_OK)
-        remind_to_erase_disk(ctl);
-    return code;
+    return change_node(ctl, /* verb */ NULL,
+                       "The node is removed permanently: its id and its data cannot be used again.",
+                       "Remove the node?");
 }
 
 int ctl_run_replica_set_count(struct ctl *ctl)

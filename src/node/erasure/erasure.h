@@ -22,6 +22,8 @@ void purge_request_reread(struct group *group);
 void purge_on_delete(struct group *group, const struct msg_delete_result *deleted);
 /* Notes that the whole slot must be purged again. Call it when the next disk batch removes the replica's rows. */
 void purge_on_replica_dropped(struct group *group);
+/* Purges the dropped replicas now, and does not wait for more of them. */
+void purge_hasten_dropped(struct node *node);
 /* Notes what must be purged because of an install. Call it when the install begins. The new rows are the slot's state
  * at log index `index`. is_full says that the install replaces all rows, and not only the changed ones. */
 void purge_on_install(struct group *group, raft_index index, bool is_full);

@@ -197,7 +197,8 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
         /* An erasure is due at once. The rows of a replica that this node has dropped are urgent too, because later
          * erasures no longer reach them. They wait a little, so that one pass covers many dropped slots. */
         bool is_dropped = slot->purged.state == PURGED_DROPPED;
-        return due->is_urgent || (is_dropped && node->now_ms - slot->purged.dropped_ms >= NODE_PURGE_DROPPED_MS);
+        bool has_waited = node->now_ms - slot->purged.dropped_ms >= NODE_PURGE_DROPPED_MS;
+        return due->is_urgent || (is_dropped && (has_waited || slot->purged.is_hastened));
     }
 
     if (due->oldest_unpurged_ms == 0)

@@ -22,6 +22,7 @@ struct purged_index {
     raft_index deletes_through;  /* the purged index */
     raft_index erasures_through; /* the erased index; at least deletes_through */
     uint64_t dropped_ms;         /* DROPPED: the monotonic time since which this process knows the state */
+    bool is_hastened;            /* DROPPED: the purge does not wait for more dropped replicas */
 };
 
 /* What a slot has to purge (purge_due.c). All zeros: nothing is known yet. The flags are independent of each other. */

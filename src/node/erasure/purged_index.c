@@ -105,6 +105,12 @@ void purge_on_replica_dropped(struct group *group)
     store_put_slot_value(batch, group->slot, STORE_SLOT_ERASED, BYTES_NONE);
 }
 
+void purge_hasten_dropped(struct node *node)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        purge_slot_of(&node->groups[i])->purged.is_hastened = true;
+}
+
 void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index index)
 {
     assert(kind != STORE_SLOT_PURGED && kind != STORE_SLOT_ERASED); /* only a pass may raise these */

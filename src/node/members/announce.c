@@ -3,7 +3,7 @@
  * each node an announcement with these, and with the member table if the node's copy is older. The node answers with a
  * report: which slots it leads, their voters, and which of them are settled. In this way nodes without a replica of
  * slot 0 learn the members, nodes without a replica of a slot learn where it is, and the leader of slot 0 learns when a
- * change is complete.
+ * change is complete. A node that is leaving also reports which slots it has purged from its files.
  *
  * Every node that has accepted a connection with a blank node also sends an announcement to that node. That
  * announcement includes the cluster identity, with which the blank node joins the cluster (bootstrap.c). Nodes that do
@@ -19,17 +19,20 @@
 
 #include "base/alloc.h"
 #include "node/calls/calls.h"
+#include "node/erasure/erasure.h"
 #include "node/members/state.h"
+#include "wire/level.h"
 #include "wire/limits.h"
 
 enum {
     TIMEOUT_MS = 2000, /* time for a node to answer an announcement */
-    FRESH_MS = 3500    /* an older report or announcement does not count */
+    FRESH_MS = 3500,   /* an older report or announcement does not count */
+    GONE_MS = 10000    /* a leaving node that has not answered for this long is removed without its purge */
 };
 
 /* ---- what the nodes have reported ------------------------------------------------------------ */
 
-static struct report *find_report(struct membership *membership, node_id id)
+static struct report *find_report(const struct membership *membership, node_id id)
 {
     for (uint32_t i = 0; i < membership->reports_count; i++)
         if (membership->reports[i].node == id)
@@ -164,6 +167,40 @@ uint32_t announce_count_settled_moves(const struct node *node)
         ret += slot < node->groups_count && membership->slots[slot].settled_revision == membership->table.revision;
     }
     return ret;
+}
+
+bool announce_has_purged(const struct node *node, const struct members_row *row)
+{
+    const struct report *report = find_report(node->membership, row->id);
+    if (report == NULL || !is_fresh(node, report) || report->revision != node->membership->table.revision)
+        return false;
+    for (slot_id slot = 0; slot < node->groups_count; slot++)
+        if ((report->slots[slot] & REPORT_PURGED) == 0)
+            return false;
+    return true;
+}
+
+/* Whether the leaving member `row` can still be expected to report its purge. */
+static bool may_report_purge(const struct node *node, const struct members_row *row)
+{
+    const struct membership *membership = node->membership;
+    bool has_lost_address = table_find_successor(&membership->table, row) != NULL && !node_peer_is_up(node, row->id);
+    if (row->feature_level < WIRE_LEVEL_2 || has_lost_address) /* the level is 0 if it has never connected */
+        return false;
+
+    /* A new leader has not asked yet, so the time counts from its election at the earliest. */
+    const struct report *report = find_report(membership, row->id);
+    uint64_t since_ms = MAX(membership->followed_ms, membership->started_ms);
+    return node->now_ms - MAX(since_ms, report == NULL ? 0 : report->heard_ms) < GONE_MS;
+}
+
+bool announce_awaits_purge(const struct node *node)
+{
+    const struct members *table = &node->membership->table;
+    for (const struct members_row *row = table->rows; row < table->rows + table->rows_count; row++)
+        if (row->state == MEMBERS_LEAVING && may_report_purge(node, row) && !announce_has_purged(node, row))
+            return true;
+    return false;
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
@@ -353,6 +390,7 @@ void announce_each_second(struct node *node)
 
     /* The regular announcements come from the leader of slot 0. Other nodes only help peers with an old table. */
     if (node->groups[0].role != RAFT_LEADER) {
+        node->membership->followed_ms = node->now_ms;
         relay_table_as_non_leader(node);
         return;
     }
@@ -438,8 +476,12 @@ static bool accepts_table_from_stranger(const struct node *node, node_id from, c
 static struct blob *encode_report(struct node *node)
 {
     uint8_t *slots = arena_alloc(&node->scratch, node->groups_count);
-    for (slot_id slot = 0; slot < node->groups_count; slot++)
+    bool is_leaving = members_is_leaving(node);
+    for (slot_id slot = 0; slot < node->groups_count; slot++) {
         slots[slot] = local_report_bits(&node->groups[slot]);
+        if (is_leaving && purge_find_leftover(&node->groups[slot]) == NULL)
+            slots[slot] |= REPORT_PURGED;
+    }
 
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, node->membership->table.revision);

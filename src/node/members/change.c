@@ -7,8 +7,8 @@
  *
  * The leader also makes changes without a request. It records the incarnation of a new node, after which no other
  * data directory is accepted under that id. It records each node's feature level, zone and HTTP address. It marks a
- * leaving node as removed once all slots are settled. And it places the slots again if they lack replicas, do not span
- * the zones, or are spread unevenly. */
+ * leaving node as removed once all slots are settled, and the node has purged its files or is down. And it places the
+ * slots again if they lack replicas, do not span the zones, or are spread unevenly. */
 #include <stdio.h>
 #include <string.h>
 
@@ -969,17 +969,20 @@ enum err change_add_configured(struct node *node, struct why *why)
     return err;
 }
 
-/* Ends the running operations and marks leaving nodes as removed, once all slots are settled. Returns whether next
- * changed. */
+/* Ends the running operations and marks leaving nodes as removed, once all slots are settled. A removed node learns of
+ * no erasure, so a leaving node that runs must also have purged its files. Returns whether next changed. */
 static bool end_operations_if_settled(const struct node *node, struct members *next)
 {
-    if (announce_count_settled(node) < node->groups_count)
+    if (announce_count_settled(node) < node->groups_count || announce_awaits_purge(node))
         return false;
 
     bool has_changed = operation_end(next, node_time_ms(node));
     for (uint32_t i = 0; i < next->rows_count; i++) {
         struct members_row *row = &next->rows[i];
         if (row->state == MEMBERS_LEAVING) {
+            if (row->incarnation != 0 && !announce_has_purged(node, row))
+                log_warn("node", "removing a node that has not purged its messages: erase its data directory",
+                         "name=%s node=%u", row->name, (unsigned)row->id);
             row->state = MEMBERS_REMOVED;
             row->address[0] = row->http_address[0] = 0; /* the row stays, so that its id is never reused */
             has_changed = true;

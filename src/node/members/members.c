@@ -73,14 +73,20 @@ void members_tick(struct node *node)
     restored_tick(node);
 }
 
-/* Records for the metrics since when an operation has been stuck: slots are moving, but the number of settled slots
- * is the same as a second ago. Only the leader of slot 0 knows that number. */
+bool members_is_leaving(const struct node *node)
+{
+    const struct members_row *self = members_find(&node->membership->table, node->options.id);
+    return self != NULL && self->state == MEMBERS_LEAVING;
+}
+
+/* Records for the metrics since when an operation has been stuck: slots are moving or a leaving node purges, but the
+ * number of settled slots is the same as a second ago. Only the leader of slot 0 knows that number. */
 static void track_stuck_operation(struct node *node)
 {
     struct membership *membership = node->membership;
     uint32_t settled_count = announce_count_settled(node);
     bool is_moving = settled_count < node->groups_count && members_may_move(&membership->table);
-    bool is_stuck = is_moving && settled_count == membership->previous_settled_count;
+    bool is_stuck = (is_moving || announce_awaits_purge(node)) && settled_count == membership->previous_settled_count;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
 
     owed_set(&membership->stuck_operation, node->now_ms, is_leader && is_stuck ? "moving" : NULL);
@@ -95,6 +101,8 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
      * deleted meanwhile. It must leave the disk within the deadline for erasures, plus the usual delay between the
      * removal of a replica and its purge. */
     int64_t allowed_ms = (int64_t)node->options.erase_deadline_ms + NODE_PURGE_DROPPED_MS;
+    if (announce_awaits_purge(node))
+        overdue_offer_owed(ret, NODE_WORK_JOB, /* slot */ 0, &membership->stuck_operation, node->now_ms);
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_membership *slot = &membership->slots[i];
 

@@ -33,6 +33,8 @@ bool members_is_blank(const struct node *node);
 void members_first_config(const struct node *node, slot_id slot, struct raft_config *ret);
 /* Whether the cluster has never had more than one node. */
 bool members_is_single(const struct node *node);
+/* Whether this node is being removed from the cluster. */
+bool members_is_leaving(const struct node *node);
 /* Whether node `id` may have held the slot, and has given it up for good. False if no slot has ever moved. */
 bool members_may_be_former_replica(const struct group *group, node_id id);
 /* Whether member `id` may still have data of the slot, and could become a replica again with that data. This is so

@@ -15,6 +15,8 @@
  * recent as the old log's end. So the node grants no vote that it would have refused before. The store writes the state
  * of a batch before its log. If a crash in between leaves log entries behind, the removal is repeated.
  *
+ * A node that is leaving the cluster skips the delays, because its removal waits until it has purged all replicas.
+ *
  * The Raft core is then recreated from the store, as after a restart. It counts as installing: it does not campaign,
  * acknowledge or serve. If the slot returns, the replica receives a full install like a new node. */
 #include <stdlib.h>
@@ -34,10 +36,11 @@
 #include "wire/config.h"
 
 enum {
-    ASK_EVERY_MS = 3000,    /* interval at which a slot's leader is asked */
-    ASK_TIMEOUT_MS = 2000,  /* time for the leader to answer */
-    OPEN_QUESTIONS_MAX = 8, /* open questions of this node */
-    STALE_MS = 30000        /* see is_stale */
+    ASK_EVERY_MS = 3000,        /* interval at which a slot's leader is asked */
+    ASK_TIMEOUT_MS = 2000,      /* time for the leader to answer */
+    OPEN_QUESTIONS_MAX = 8,     /* open questions of this node */
+    LEAVING_QUESTIONS_MAX = 64, /* the same, while it is leaving the cluster */
+    STALE_MS = 30000            /* see is_stale */
 };
 
 /* Whether the member table assigns the slot only to other nodes, although this node stays in the cluster. */
@@ -142,7 +145,7 @@ static void handle_answer(struct group *group, const struct node_call *call)
     if (slot->removal == REMOVAL_NONE) {
         set_removal(group, REMOVAL_CONFIRMED);
         slot->confirmed_ms = node->now_ms;
-    } else if (node->now_ms - slot->confirmed_ms >= node->options.leave_delay_ms) {
+    } else if (members_is_leaving(node) || node->now_ms - slot->confirmed_ms >= node->options.leave_delay_ms) {
         set_removal(group, REMOVAL_DUE);
         slot->leader_commit = commit;
     }
@@ -363,12 +366,22 @@ static bool is_stale(const struct group *group)
     return status.stale_ticks > STALE_MS / group->node->options.tick_ms;
 }
 
+static bool has_any_replica(const struct node *node)
+{
+    for (const struct group *group = node->groups; group < node->groups + node->groups_count; group++)
+        if (group->state != REPLICA_REMOVED && !replica_is_blank(group))
+            return true;
+    return false;
+}
+
 void removal_each_second(struct node *node)
 {
     bool may_remove = true; /* one removal per second, because each makes RocksDB rewrite SST files */
     if (node_rejection(node) != OK)
         return;
 
+    bool is_leaving = members_is_leaving(node);
+    uint32_t max_questions = is_leaving ? LEAVING_QUESTIONS_MAX : OPEN_QUESTIONS_MAX;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct slot_membership *slot = membership_of(group);
@@ -387,14 +400,16 @@ void removal_each_second(struct node *node)
 
         if (slot->removal == REMOVAL_DUE && may_remove && is_idle(group)) {
             remove_replica(group);
-            may_remove = false;
+            may_remove = is_leaving;
             continue;
         }
 
         /* Until the removal is due, keep asking the leader. */
-        bool is_time_to_ask = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_EVERY_MS;
-        bool may_ask = !slot->is_asking && node->membership->open_questions_count < OPEN_QUESTIONS_MAX;
+        bool is_time_to_ask = is_leaving || slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_EVERY_MS;
+        bool may_ask = !slot->is_asking && node->membership->open_questions_count < max_questions;
         if (slot->removal != REMOVAL_DUE && is_time_to_ask && may_ask)
             ask_leader(group);
     }
+    if (is_leaving && !has_any_replica(node))
+        purge_hasten_dropped(node);
 }

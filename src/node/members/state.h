@@ -20,7 +20,11 @@ struct report {
     bool is_pending;   /* an announcement waits for its answer */
     uint8_t *slots;    /* owned, by slot: REPORT_ bits */
 };
-enum { REPORT_LEADS = 1, REPORT_SETTLED = 2 };
+enum {
+    REPORT_LEADS = 1,
+    REPORT_SETTLED = 2,
+    REPORT_PURGED = 4 /* the node is leaving, and its files have nothing of the slot. Nodes of level 1 never set it */
+};
 
 /* The steps before the removal of a replica whose slot has moved to other nodes (remove_replica.c). */
 enum removal {
@@ -119,6 +123,7 @@ struct membership {
     struct slot_membership *slots;             /* owned */
     struct report *reports;                    /* owned */
     uint32_t reports_count;
+    uint64_t followed_ms;  /* when this node last found that it does not lead slot 0 */
     uint64_t announced_ms; /* when this node last learned the leaders of all slots (group->reported_leader) */
 
     /* The member whose address replace.c is probing, because it may have lost its disk. */
@@ -205,6 +210,10 @@ node_id announce_find_leader(const struct node *node, slot_id slot);
 bool announce_is_fresh(const struct node *node);
 /* Counts the settled slots. Valid on slot 0's leader. */
 uint32_t announce_count_settled(const struct node *node);
+/* Whether the leaving member `row` has reported that its files have no messages. Valid on the leader of slot 0. */
+bool announce_has_purged(const struct node *node, const struct members_row *row);
+/* Whether a member is leaving, still answers, and has not purged its files yet. Valid on the leader of slot 0. */
+bool announce_awaits_purge(const struct node *node);
 /* Returns how many moves of the last operation are settled. Valid only on the leader of slot 0. */
 uint32_t announce_count_settled_moves(const struct node *node);
 
