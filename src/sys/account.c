@@ -184,13 +184,16 @@ enum account accounts_find_peer(struct accounts *accounts, int fd)
     struct end local, remote;
     struct found found = {0};
     if (!read_end(fd, /* is_remote */ false, &local) || !read_end(fd, /* is_remote */ true, &remote))
-        return ACCOUNT_UNKNOWN;
-    if (!find_by_diag(accounts, &remote, &local, &found) && !find_in_proc(&remote, &local, &found))
-        return ACCOUNT_UNKNOWN;
+        return ACCOUNT_GONE;
+    bool is_found = find_by_diag(accounts, &remote, &local, &found) || find_in_proc(&remote, &local, &found);
 
     /* If the connection was reset meanwhile, the socket that was found can be a later one with the same ports. */
-    if (!found.is_open || !read_end(fd, /* is_remote */ true, &remote))
+    if (!read_end(fd, /* is_remote */ true, &remote))
+        return ACCOUNT_GONE;
+    if (!is_found)
         return ACCOUNT_UNKNOWN;
+    if (!found.is_open)
+        return ACCOUNT_GONE;
     if (found.owner == accounts->own)
         return accounts->is_own_distinct ? ACCOUNT_TRUSTED : ACCOUNT_UNKNOWN;
     return found.owner == 0 ? ACCOUNT_TRUSTED : ACCOUNT_OTHER;

@@ -5,9 +5,10 @@
 #define SYS_ACCOUNT_H
 
 enum account {
-    /* The other end is on another machine or in another network namespace, no process has it open any more, or its
-     * owner has no id in the user namespace of this process. */
+    /* The other end is on another machine or in another network namespace, or its owner has no id in the user
+     * namespace of this process. */
     ACCOUNT_UNKNOWN,
+    ACCOUNT_GONE, /* no process has the other end open: it was closed or reset, or is not accepted yet */
     ACCOUNT_OTHER,
     ACCOUNT_TRUSTED /* the account of this process, or root */
 };
@@ -16,7 +17,7 @@ struct accounts;
 
 struct accounts *accounts_new(void);
 void accounts_free(struct accounts *accounts); /* accounts may be NULL */
-/* Returns who owns the other end of the connected socket fd. An end that its server has not accepted yet is unknown. */
+/* Returns who owns the other end of the connected socket fd. */
 enum account accounts_find_peer(struct accounts *accounts, int fd);
 
 #endif

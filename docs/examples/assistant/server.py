@@ -37,7 +37,7 @@ def secret_of(request: Request) -> str | None:
 def user_of(request: Request) -> str | None:
     """Returns the id of the user. It must have no "/". It stays in Lethe after an erasure, so let it be random.
 
-    It is no secret: exports and the audit log have it.
+    It is no secret: exports have it.
     """
     secret = secret_of(request)
     return secret and hashlib.sha256(secret.encode()).hexdigest()[:32]

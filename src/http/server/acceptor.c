@@ -138,6 +138,12 @@ static bool accept_one(struct loop *loop, int listener_index)
     }
 
     accepted->account = http->accounts == NULL ? ACCOUNT_TRUSTED : accounts_find_peer(http->accounts, accepted->fd);
+    if (accepted->account == ACCOUNT_GONE) { /* a refusal would count a client that has given up as an intruder */
+        close(accepted->fd);
+        free(accepted);
+        return true;
+    }
+
     limit_socket_buffers(http, accepted->fd);
     set_tcp_ack_timeout(http, accepted->fd);
 

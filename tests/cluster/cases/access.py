@@ -131,7 +131,7 @@ def run(context):
     cluster.settle()
     for node in cluster.nodes:  # the same on every node, also when the request was forwarded
         records = ask(node, "GET", "/v1/channels/2/secret/deletes?consistency=local", None, 200)
-        expect([r["operator"] for r in records["deletes"]] == ["gdpr"], f"{records}")
+        expect([r["operator"] for r in records["deletes"]] == ["gdpr:another operator"], f"{records}")
         token, node.token = node.token, None
         expect(node.get(path)[0] == 401, "a page was returned without a token")
         node.token = token

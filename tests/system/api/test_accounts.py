@@ -53,6 +53,19 @@ def test_another_account_gets_only_the_open_routes(_daemon):
         equal(daemon.ask("GET", MESSAGE, expect=200).json["payload"], "private")
 
 
+def test_a_closed_connection_is_not_one_of_root(_daemon):
+    """The kernel reports root as the owner of a socket that no process has open."""
+    require_other_account()
+    with Daemon() as daemon:
+        daemon.pause()
+        with other_account(), socket.create_connection(("127.0.0.1", daemon.port), PATIENCE) as link:
+            link.sendall(b"GET /v1/admin/backup HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        daemon.resume()
+        ask_as_other(daemon, "GET", "/v1/admin/config", expect=403)
+        daemon.stop_cleanly()
+        check("/v1/admin/config" in daemon.log_text() and "backup" not in daemon.log_text(), daemon.log_text())
+
+
 def test_a_token_or_a_trusted_network_lets_another_account_in(_daemon):
     require_other_account()
     with Daemon("--auth-allow-insecure") as daemon:

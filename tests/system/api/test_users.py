@@ -356,6 +356,8 @@ def test_tokens_and_logs(_daemon):
         logged(
             it.daemon,
             "audit",
+            "operator=part method=POST path=/v1/messages:export status=403",
+            "operator=app method=POST path=/v1/messages:export status=200",
             f"operator=part method=POST {users} status=403",
             f"operator=app method=POST {users} status=403",
             "/v1/blocks/{from_uid} status=403",

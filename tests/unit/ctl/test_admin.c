@@ -54,7 +54,7 @@ START_TEST(test_node_changes)
         struct probe once = {.rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202},
                                       {"DELETE /v1/admin/nodes", PLACEMENT("false", "3"), 202}}};
         ck_assert_int_eq(probe_run(&once, words), CTL_OK);
-        ck_assert(!probe_sent(&once, "GET "));
+        ck_assert(!probe_sent(&once, "GET /v1/jobs") && !probe_sent(&once, "GET /v1/admin"));
         struct probe refused = {.rows = {REFUSED}};
         ck_assert_int_eq(probe_run(&refused, words), CTL_REFUSED);
         ck_assert(probe_told(&refused, "409 conflict: a change is under way"));

@@ -244,7 +244,7 @@ START_TEST(roles_are_limited_to_channels)
 }
 END_TEST
 
-START_TEST(operator_is_the_token)
+START_TEST(operator_begins_with_the_token)
 {
     start(one_each, ARRAY_LEN(one_each));
     ck_assert_int_eq(ask_as("write", "POST", "/v1/channels/2/a/messages", "{\"payload\":\"\"}"), 201);
@@ -252,8 +252,7 @@ START_TEST(operator_is_the_token)
                             "{\"start_seq\":1,\"end_seq\":1,\"operator\":\"somebody\"}"),
                      200);
     ck_assert_int_eq(ask_as("read", "GET", "/v1/channels/2/a/deletes", NULL), 200);
-    ck_assert_msg(client_has(&client, "\"operator\":\"delete\""), "%s", client.body);
-    ck_assert(!client_has(&client, "somebody"));
+    ck_assert_msg(client_has(&client, "\"operator\":\"delete:somebody\""), "%s", client.body);
     stop();
 }
 END_TEST
@@ -499,7 +498,7 @@ Suite *suite_access(void)
 {
     return UNIT_SUITE("access", 20, every_route_checks_roles, a_backup_needs_admin_and_read, jobs_have_their_roles,
                       missing_token_is_explained, without_token_little_is_read, roles_are_limited_to_channels,
-                      operator_is_the_token, tokens_are_reloaded, invalid_tokens_prevent_the_start,
+                      operator_begins_with_the_token, tokens_are_reloaded, invalid_tokens_prevent_the_start,
                       denied_requests_are_logged, revoked_tokens_end_streams, unknown_hosts_are_refused,
                       cross_site_requests_are_refused, a_revoked_token_gets_no_further_message);
 }

@@ -5,10 +5,12 @@
 #include <netdb.h>
 #include <poll.h>
 #include <sched.h>
+#include <stdbool.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "sys/account.h"
 
 struct pair {
@@ -67,7 +69,7 @@ static void check_open_and_closed(struct accounts *accounts, struct pair pair)
 {
     ck_assert_int_eq(accounts_find_peer(accounts, pair.server), ACCOUNT_TRUSTED);
     ck_assert_int_eq(accounts_find_peer(accounts, pair.client), ACCOUNT_TRUSTED);
-    ck_assert_int_eq(accounts_find_peer(accounts, pair.listener), ACCOUNT_UNKNOWN);
+    ck_assert_int_eq(accounts_find_peer(accounts, pair.listener), ACCOUNT_GONE);
 
     /* The owner of a client that has only ended its half is still known. */
     ck_assert_int_eq(shutdown(pair.client, SHUT_WR), 0);
@@ -81,7 +83,7 @@ static void check_open_and_closed(struct accounts *accounts, struct pair pair)
 
     /* The kernel keeps the closed socket for a while, and reports root as its owner. */
     close(pair.client);
-    ck_assert_int_eq(accounts_find_peer(accounts, pair.server), ACCOUNT_UNKNOWN);
+    ck_assert_int_eq(accounts_find_peer(accounts, pair.server), ACCOUNT_GONE);
 }
 
 static void check_reset(struct accounts *accounts, struct pair pair)
@@ -90,7 +92,7 @@ static void check_reset(struct accounts *accounts, struct pair pair)
     ck_assert_int_eq(setsockopt(pair.server, SOL_SOCKET, SO_LINGER, &at_once, sizeof(at_once)), 0);
     close(pair.server);
     wait_for_end(pair.client);
-    ck_assert_int_eq(accounts_find_peer(accounts, pair.client), ACCOUNT_UNKNOWN); /* not that of the listener */
+    ck_assert_int_eq(accounts_find_peer(accounts, pair.client), ACCOUNT_GONE); /* not that of the listener */
 }
 
 static void check_all_hosts(struct accounts *accounts)
