@@ -1,4 +1,4 @@
-# Each job but `ubuntu` creates a new Debian system on the runner, and tests there as an ordinary user
+# Each job creates a new Debian system on the runner, and tests there as an ordinary user
 # (scripts/mk/platform.mk). The longer tests are in nightly.yml.
 name: CI
 on: [push, pull_request]
@@ -18,14 +18,6 @@ jobs:
         with: { go-version: "1.27", cache: false }
       - run: echo "GO_FOLDER=$(go env GOROOT)" >>"$GITHUB_ENV"
       - run: make platform-check SUITE=${{ matrix.suite }} WITH=ci GOALS="test test-all deb-lint"
-  # The two commands of the README, on the runner itself.
-  ubuntu:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v4
-      - run: make demo
-      - run: make test
   libraries:
     strategy:
       fail-fast: false

@@ -28,10 +28,12 @@ test-libraries:
 	    --then "cluster-run ONLY=$(LIBRARY_CLUSTER_TESTS)" \
 	    -- "api-check T='$(LIBRARY_API_TESTS)'" \
 	    -- formats-check "requirements-check T=names" \
-	    -- "build: -j$(JOBS) $(BUILD)/unit/store $(BUILD)/unit/http" "unit T=store ROUNDS=0.2" "unit T=http ROUNDS=0.2"
+	    -- "build: -j$(JOBS) $(BUILD)/unit/store $(BUILD)/unit/http" "unit T=store ROUNDS=0.2" "unit T=http ROUNDS=0.2" \
+	       "unit T=$(FULL_DISK_TEST)"
 
 rocksdb-check: test-libraries ## test a version of RocksDB in depth (TESTED_ROCKSDB= one that the build refuses)
 	$(Q)$(RUN_STEPS) "unit T=store ROUNDS=3"
+	$(Q)$(RUN_SUITE).cluster.run --only each_write_fails
 	$(Q)$(RUN_SUITE).cluster.run --only erasure_campaign --rounds 500
 
 clang-check: ## build with clang, and run the demo

@@ -12,6 +12,9 @@ THREADED_MODULES := sys net
 THREADED_SUITES := store/threads msg/threads node/real \
                    $(addprefix http/,mailbox worker server access tls acceptor forwarded consumers users budget)
 
+# It fails each write of RocksDB in turn. The runs with ROUNDS=0.2 leave out its suite, which takes a minute.
+FULL_DISK_TEST := store/a_store_survives_each_call_that_lacks_space_once
+
 # Servers that scripts/install-deps has unpacked for the tests. An ordinary user's PATH lacks the sbin folders.
 export SERVERS ?= $(CURDIR)/build/servers
 export PATH := $(PATH):/usr/sbin:/sbin:$(SERVERS)/usr/bin:$(SERVERS)/usr/sbin
@@ -51,7 +54,7 @@ test-all: ## a quarter of an hour: install more tools, and run the tests of CI t
 	       chat-screens \
 	    -- "year DAYS=30 SEED=1" ops-check proxy-check files-check man-check \
 	    -- guide-check "fuzz-live LIVE_SECONDS=6" prosody-check formats-check certificates-check install-check valgrind \
-	    -- forwarded-check recovery-check \
+	    -- forwarded-check recovery-check "unit T=$(FULL_DISK_TEST)" \
 	    -- "nice: build: $(ASAN) -j$(JOBS) sanitized-programs" fuzz-api "nice: $(ASAN) unit ROUNDS=0.2" \
 	       "nice: $(ASAN) fuzz-replay" "nice: $(ASAN) sim N=20" \
 	    -- "nice: mutants-quick" "nice: build: $(TSAN) -j$(JOBS) threaded-programs" "$(TSAN) unit-threads ROUNDS=0.2" \

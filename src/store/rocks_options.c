@@ -106,8 +106,9 @@ static const struct rocks_levels delete_log_levels = {
 /* From its third level on, each level of the delete log has tables that are this many times larger. */
 enum { DELETE_LOG_TABLE_FACTOR = 4 };
 
-/* One for each column family, so that the short flush of the delete log does not wait for a long one of messages. */
-enum { FLUSH_THREADS = ROCKS_COLUMN_FAMILIES };
+/* Flushes must not overlap. If one fails after a later one has ended, RocksDB 7.8 removes the table of the later one
+ * too, fails to resume for lack of it, and then removes its only MANIFEST. */
+enum { FLUSH_THREADS = 1 };
 
 /* ---- filters -------------------------------------------------------------------------------------- */
 /* Returns whether a key of the family `deleted` has a pseudonym (forgotten.h). The key is: u8 family, be16 slot, u8
@@ -251,10 +252,9 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     if (err != OK)
         return err;
 
-    /* Flushes are short, so all FLUSH_THREADS together count as one of the max_background_jobs. Compactions get the
-     * remaining jobs, but at least one. */
+    /* Compactions get the remaining ones of the max_background_jobs, but at least one. */
     rocksdb_options_set_max_background_flushes(ret->db, FLUSH_THREADS);
-    rocksdb_options_set_max_background_compactions(ret->db, MAX((int)options->max_background_jobs - 1, 1));
+    rocksdb_options_set_max_background_compactions(ret->db, MAX((int)options->max_background_jobs - FLUSH_THREADS, 1));
 
     /* Make RocksDB flush when the write-ahead log, or all memtables together, grow too large. A log file can be deleted
      * only when all its rows are flushed. Without a limit on the log, a memtable that fills slowly would keep many log

@@ -164,13 +164,13 @@ docker_demo=$(sed -n 's/^DOCKER_DEMO = "\(.*\)".*/    \1/p' tests/system/docker/
 [ -n "$docker_demo" ]
 
 refuses_untested_rocksdb() {
-    for version in 6.11 7.7 9.12 10.10; do
+    for version in 6.11 7.7 7.10 8.9 8.11 9.1 9.4 9.12 10.10; do
         said=$(plan_with_rocksdb "$version.1") && echo "$version is accepted" && return 1
         echo "$said" | grep "has RocksDB $version, but" || return 1
     done
     range=$(echo "$said" | sed -n 's/.*Lethe needs \(.*\)\.$/\1/p')
-    grep "needs RocksDB $range," docs/reference/sizing.md || return 1
-    for version in 7.8.3 7.10.2 8.9.1 9.2.1 9.11.2; do
+    grep "needs RocksDB $range;" docs/reference/sizing.md || return 1
+    for version in 7.8.3 9.10.0 9.11.2; do
         plan_with_rocksdb $version || return 1
     done
     plan_with_rocksdb 10.10.1 TESTED_ROCKSDB=10.10
@@ -222,6 +222,7 @@ run "the build refuses a RocksDB that is not tested" refuses_untested_rocksdb
 run "macOS is refused" refuses_macos
 run "a system without apt and the libraries is refused" refuses_without_apt
 run "an old RocksDB is refused before anything is installed" refuses_apt 6.11.4-3 'has RocksDB 6.11, but'
+run "so is that of Ubuntu 24.04, with a way out" refuses_apt 8.9.1-2 'Use the package, the programs or the image'
 run "so is a new one" refuses_apt 1:10.4.2-1 'has RocksDB 10.4, but'
 run "so is a system without RocksDB" refuses_apt '(none)' 'apt has no package librocksdb-dev'
 run "make install" make_it install /opt/lethe

@@ -21,6 +21,7 @@ Suite *suite_rows(void);
 Suite *suite_spots(void);
 Suite *suite_tables(void);
 Suite *suite_full(void);
+Suite *suite_each_write(void);
 Suite *suite_threads(void);
 Suite *suite_wal(void);
 

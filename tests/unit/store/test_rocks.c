@@ -66,7 +66,7 @@ START_TEST(all_settings_are_in_force)
         "max_bgerror_resume_count=0",
         "paranoid_checks=true",
         "max_open_files=-1",
-        "max_background_flushes=2",
+        "max_background_flushes=1",
         "max_background_compactions=1",
         "max_total_wal_size=67108864",
         "use_direct_reads=false",
