@@ -2,10 +2,11 @@
 # Installation, and the Debian package.
 #
 #   make install                          below /usr/local; configuration in /etc/lethe
+#   make install PREFIX=/opt/lethe        only below this folder; configuration in /opt/lethe/etc/lethe
 #   make install PREFIX=/usr DESTDIR=dir  for packaging: below dir as if it were /
 #   make uninstall                        removes installed files, but not data and changed configuration
 #   make deb                              $(BUILD)/deb/lethe_VERSION_ARCHITECTURE.deb
-SYSCONFDIR ?= /etc
+SYSCONFDIR ?= $(if $(filter /usr /usr/ /usr/local /usr/local/,$(PREFIX)),,$(PREFIX:/=))/etc
 UNITDIR ?= $(PREFIX)/lib/systemd/system
 SYSUSERSDIR ?= $(PREFIX)/lib/sysusers.d
 INSTALL_BIN = $(DESTDIR)$(PREFIX)/bin
@@ -37,7 +38,7 @@ $(BUILD)/install/lethe.yaml: conf/lethe.yaml
 	$(Q)sed 's|^  #data_dir: .*|  data_dir: "/var/lib/lethe"|' $< >$@
 	$(Q)grep -q '^  data_dir: "/var/lib/lethe"$$' $@
 
-install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, manual pages, systemd unit, examples and docs (PREFIX= DESTDIR=)
+install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, manual pages, systemd unit, examples and docs (PREFIX= SYSCONFDIR= DESTDIR=)
 	install -D -m 644 -t $(INSTALL_SHARE)/man/man1 $(filter %.1,$(MAN_PAGES))
 	install -D -m 644 -t $(INSTALL_SHARE)/man/man8 $(filter %.8,$(MAN_PAGES))
 	set -e; for file in $(COMPLETIONS); do \
@@ -47,6 +48,8 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 	install -D -m 755 -t $(INSTALL_SHARE)/lethe/ops $(INSTALL_OPS)
 	set -e; for file in $(INSTALL_DOCS); do install -D -m 644 $$file $(INSTALL_SHARE)/doc/lethe/$$file; done
 	$(call relocate,$(INSTALL_SHARE),$(PREFIX))
+	sed -i 's,/etc/lethe,$(SYSCONFDIR)/lethe,g' $(INSTALL_SHARE)/doc/lethe/docs/guides/*.md \
+	    $(INSTALL_SHARE)/doc/lethe/docs/security.md
 	install -D -m 644 conf/systemd/lethe.sysusers $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	install -d $(DESTDIR)$(UNITDIR) $(dir $(INSTALL_CONFIG))
 	sed -e 's|/usr/local/|$(PREFIX)/|' -e 's|/etc/lethe/|$(SYSCONFDIR)/lethe/|' conf/systemd/lethed.service \

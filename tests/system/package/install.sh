@@ -26,9 +26,9 @@ run() {
     fi
 }
 
-# make_it TARGET PREFIX
+# make_it TARGET PREFIX [SETTING]
 make_it() {
-    ${MAKE:-make} --no-print-directory "$1" BUILD="$build" DESTDIR="$root" PREFIX="$2"
+    ${MAKE:-make} --no-print-directory "$1" BUILD="$build" DESTDIR="$root" PREFIX="$2" ${3:+"$3"}
 }
 
 files() {
@@ -46,7 +46,17 @@ has_all() {
         share/doc/lethe/LICENSE lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf; do
         [ -s "$root/opt/lethe/$file" ] || { echo "no $file" && return 1; }
     done
-    [ -s "$root/etc/lethe/lethe.yaml" ]
+    [ -s "$root/opt/lethe/etc/lethe/lethe.yaml" ]
+}
+
+stays_below_prefix() {
+    [ "$(cd "$root" && echo * opt/*)" = "opt opt/lethe" ]
+}
+
+# uses_etc PREFIX [SETTING]
+uses_etc() {
+    rm -rf "$root" && make_it install "$@" && [ -s "$root/etc/lethe/lethe.yaml" ] && [ ! -e "$root$1/etc" ] &&
+        grep -qx "ExecStart=$1/bin/lethed --config /etc/lethe/lethe.yaml" "$root$1/lib/systemd/system/lethed.service"
 }
 
 # Installed files must not contain paths of the build folder.
@@ -62,14 +72,14 @@ programs_run() {
 # The installed configuration sets only the data directory. All other values are the defaults of the program, so that
 # an upgrade changes them.
 configuration_is_valid() {
-    installed=$root/etc/lethe/lethe.yaml
+    installed=$root/opt/lethe/etc/lethe/lethe.yaml
     "$root/opt/lethe/bin/lethed" --config "$installed" --check-config &&
         "$root/opt/lethe/bin/lethed" --config "$installed" --print-config >"$temp/values" &&
         grep -q 'data_dir: "/var/lib/lethe".* # file, ' "$temp/values" && [ "$(grep -c '# file, ' "$temp/values")" -eq 1 ]
 }
 
 unit_names_prefix() {
-    grep -q '^ExecStart=/opt/lethe/bin/lethed --config /etc/lethe/lethe.yaml$' \
+    grep -q '^ExecStart=/opt/lethe/bin/lethed --config /opt/lethe/etc/lethe/lethe.yaml$' \
         "$root/opt/lethe/lib/systemd/system/lethed.service" &&
         ! grep -q /usr/local "$root/opt/lethe/lib/systemd/system/lethed.service"
 }
@@ -122,7 +132,7 @@ guide_has_no_warning() (
     PATH=$root/opt/lethe/bin:$root/opt/lethe/share/lethe:$PATH
     mkdir "$temp/guide" && cd "$temp/guide" &&
         sed -n '/make-certs certs/,/^END/p' "$root/opt/lethe/share/doc/lethe/docs/guides/install.md" |
-        sed 's|/opt/lethe/share/lethe/||; s|/etc/lethe/node|certs/node-db1|g; s|/etc/lethe|certs|g' | sh -e &&
+        sed 's|/opt/lethe/share/lethe/||; s|/opt/lethe/etc/lethe/node|certs/node-db1|g; s|/opt/lethe/etc/lethe|certs|g' | sh -e &&
         [ "$(lethed --config lethe.yaml --node-name db1 --check-config 2>&1 | tee /dev/stderr)" = "the configuration is valid" ]
 )
 
@@ -139,11 +149,11 @@ tools_keep_owner_and_mode() (
 )
 
 keeps_a_changed_configuration() {
-    echo "# mine" >>"$root/etc/lethe/lethe.yaml" && make_it install /opt/lethe && grep -q '^# mine' "$root/etc/lethe/lethe.yaml"
+    echo "# mine" >>"$root/opt/lethe/etc/lethe/lethe.yaml" && make_it install /opt/lethe && grep -q '^# mine' "$root/opt/lethe/etc/lethe/lethe.yaml"
 }
 
 leaves_what_is_mine() {
-    make_it uninstall /opt/lethe && [ "$(files)" = "./etc/lethe/lethe.yaml" ]
+    make_it uninstall /opt/lethe && [ "$(files)" = "./opt/lethe/etc/lethe/lethe.yaml" ]
 }
 
 leaves_nothing() {
@@ -227,6 +237,7 @@ run "so is a new one" refuses_apt 1:10.4.2-1 'has RocksDB 10.4, but'
 run "so is a system without RocksDB" refuses_apt '(none)' 'apt has no package librocksdb-dev'
 run "make install" make_it install /opt/lethe
 run "all files are installed" has_all
+run "nothing is installed outside the prefix" stays_below_prefix
 run "no file contains a path of the build folder" names_no_build
 run "the installed programs run" programs_run
 run "the installed configuration is valid" configuration_is_valid
@@ -247,6 +258,9 @@ fi
 run "a changed configuration is kept" keeps_a_changed_configuration
 run "uninstall keeps a changed configuration" leaves_what_is_mine
 run "uninstall removes everything else" leaves_nothing
+run "the default prefix has its configuration in /etc" uses_etc /usr/local
+run "so has that of the package" uses_etc /usr
+run "so has another one with SYSCONFDIR" uses_etc /opt/lethe SYSCONFDIR=/etc
 if [ "$skipped" -gt 0 ]; then
     echo "$passed passed, $failed failed, $skipped skipped"
 else
