@@ -3559,6 +3559,23 @@ components:
           type: integer
           format: int64
           description: In place of `ttl`. It must be whole seconds after `timestamp`.
+        topic:
+          type: string
+          minLength: 0
+          description: As in `POST /message/send`.
+        setting:
+          type: integer
+          minimum: 0
+          maximum: 255
+          description: As in `POST /message/send`.
+        header:
+          type: object
+          description: As in `POST /message/send`.
+          properties:
+            red_dot:
+              type: integer
+              minimum: 0
+              maximum: 255
     ImportPosition:
       type: object
       description: >-
@@ -3834,6 +3851,22 @@ components:
           description: >-
             When its `ttl` ends, in milliseconds since 1970; absent without one. A copy of the message should be removed
             then, also while it is offline. Retention limits can delete the message earlier.
+        topic:
+          type: string
+          description: Only if it was set, by `POST /message/send` or by an import.
+        setting:
+          type: integer
+          minimum: 0
+          maximum: 255
+          description: Only if it was set, by `POST /message/send` or by an import.
+        header:
+          type: object
+          description: Only if it was set, by `POST /message/send` or by an import.
+          properties:
+            red_dot:
+              type: integer
+              minimum: 0
+              maximum: 255
         payload: {}
         payload_encoding:
           $ref: '#/components/schemas/Encoding'

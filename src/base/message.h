@@ -17,12 +17,15 @@ enum {
 
 enum payload_encoding { PAYLOAD_BASE64 = 0, PAYLOAD_UTF8 = 1, PAYLOAD_JSON = 2 };
 
+/* The indexes of WuKongIM's flags in message_body.header. */
+enum { WUKONG_NO_PERSIST, WUKONG_RED_DOT, WUKONG_SYNC_ONCE };
+
 struct message_body {
     struct bytes payload; /* bytes, or compact UTF-8 JSON */
     struct bytes from_uid, client_msg_no, topic;
     uint8_t salt[MESSAGE_SALT_BYTES]; /* random, so that a hash reveals nothing about a deleted message */
     uint8_t payload_encoding;         /* enum payload_encoding in which the payload was sent; replies use the same */
-    /* three flags from the API of WuKongIM: no_persist, red_dot, sync_once */
+    /* three flags from the API of WuKongIM: no_persist, red_dot, sync_once. Only red_dot can be set */
     uint8_t header[3];
     uint8_t setting;
     uint32_t expire_s;  /* time to live, counted from the message's timestamp; 0: none */

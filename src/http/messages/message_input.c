@@ -83,7 +83,7 @@ static enum err read_client_msg_no(struct request *req, struct message_input *it
 /* The largest message must fit into a command: nothing checks the size of a single send's command at run time, and an
  * oversized command would abort the process. */
 static_assert(HTTP_MESSAGE_MAX_BYTES + MESSAGE_FROM_UID_MAX_BYTES + MESSAGE_CLIENT_MSG_NO_MAX_BYTES +
-                      CHANNEL_ID_MAX_BYTES + 2 * HTTP_MESSAGE_OVERHEAD_BYTES <=
+                      MESSAGE_TOPIC_MAX_BYTES + CHANNEL_ID_MAX_BYTES + 2 * HTTP_MESSAGE_OVERHEAD_BYTES <=
                   HTTP_COMMAND_MAX_BYTES,
               "the largest message fits into a log entry");
 
@@ -292,8 +292,35 @@ static enum err read_import_position(struct request *req, const struct jvalue *o
     return err;
 }
 
-/* Reads the optional members with which an imported message keeps its times, version and seq, and its import position.
- * An ordinary send has none of them. */
+/* Reads the optional members `topic`, `setting` and `header`, which the export of a message has if it was sent with them
+ * through the route of WuKongIM. */
+static enum err read_wukong_members(struct request *req, const struct jvalue *object, struct message_body *message,
+                                    struct why *why)
+{
+    uint64_t setting = 0, red_dot = 0;
+    enum err err = json_fields_string(object, "topic", MESSAGE_TOPIC_MAX_BYTES, &message->topic, why);
+    if (err == OK)
+        err = json_fields_number(object, "setting", 0, UINT8_MAX, &setting, /* ret_has */ NULL, why);
+    message->setting = (uint8_t)setting;
+
+    const struct jvalue *header = json_fields_find(object, "header");
+    if (err != OK || header == NULL)
+        return err;
+
+    /* The parser of the body has left nested objects as text. */
+    err = jvalue_parse(header->raw, /* node_depth */ 1, &req->arena, &header, why);
+    if (err == OK && header->kind != JVALUE_OBJECT)
+        err = why_set(why, ERR_BAD_PARAMETER, "'header' must be an object");
+    if (err == OK)
+        err = json_fields_check(req, header, "red_dot", why);
+    if (err == OK)
+        err = json_fields_number(header, "red_dot", 0, UINT8_MAX, &red_dot, /* ret_has */ NULL, why);
+    message->header[WUKONG_RED_DOT] = (uint8_t)red_dot;
+    return err;
+}
+
+/* Reads the optional members with which an imported message keeps its times, version, seq and other stored fields, and
+ * its import position. An ordinary send has none of them. */
 static enum err read_import_members(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     struct command_original *original = &item->original;
@@ -301,6 +328,8 @@ static enum err read_import_members(struct request *req, struct message_input *i
     enum err err = read_time_member(object, "timestamp", &original->timestamp_ms, &why);
     if (err == OK)
         err = read_edit_and_expiry(req, item, object, &why);
+    if (err == OK)
+        err = read_wukong_members(req, object, &item->message, &why);
     if (err == OK)
         err = json_fields_number(object, "message_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, /* ret_has */ NULL, &why);
     if (err == OK)

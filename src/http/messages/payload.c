@@ -27,12 +27,23 @@ bool payload_encoding_parse(struct bytes name, uint8_t *ret)
 
 enum { FIXED_MAX_BYTES = 192 }; /* maximum size of names and numbers between two strings of a message */
 
+/* Writes those of the members `topic`, `setting` and `header` that are set. Few messages have any. */
+static void write_wukong_members(struct buf *buf, const struct message_body *body)
+{
+    if (body->topic.len != 0)
+        jwrite_member_string(buf, "topic", body->topic);
+    if (body->setting != 0)
+        jwrite_member_u64(buf, "setting", body->setting);
+    if (body->header[WUKONG_RED_DOT] != 0)
+        buf_printf(buf, ",\"header\":{\"red_dot\":%u}", body->header[WUKONG_RED_DOT]);
+}
+
 void payload_write_message(struct buf *buf, const struct msg_message *message)
 {
     /* LITERAL_PUT and digits_put do not grow the buffer, so each group of them needs FIXED_MAX_BYTES reserved. This
      * first reservation is larger: it estimates the whole message, so that the buffer usually grows only once. */
     size_t estimate = 3 * FIXED_MAX_BYTES + message->body.from_uid.len + message->body.client_msg_no.len +
-                      base64_encoded_len(message->body.payload.len);
+                      message->body.topic.len + base64_encoded_len(message->body.payload.len);
     if (!buf_try_reserve(buf, estimate)) {
         APPEND_LITERAL(buf, "{}"); /* it is never sent (request_lacks_memory), but callers may add members */
         return;
@@ -49,6 +60,7 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
     jwrite_string(buf, message->body.client_msg_no);
     APPEND_LITERAL(buf, ",\"from_uid\":");
     jwrite_string(buf, message->body.from_uid);
+    write_wukong_members(buf, &message->body);
 
     buf_reserve(buf, FIXED_MAX_BYTES);
     at = buf->data + buf->len;

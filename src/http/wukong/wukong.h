@@ -13,9 +13,6 @@ enum { WUKONG_PERSON = 1, WUKONG_AGENT = 11 };
 /* The default and the largest number of messages in a reply. */
 enum { WUKONG_DEFAULT_LIMIT = 100, WUKONG_MAX_LIMIT = 10000 };
 
-/* The indexes of WuKongIM's flags in message_body.header. */
-enum { WUKONG_NO_PERSIST, WUKONG_RED_DOT, WUKONG_SYNC_ONCE };
-
 /* Checks that an object has only the members in `allowed`, and uses none that Lethe does not imitate.
  * Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err wukong_check_members(const struct request *req, const struct jvalue *object, const char *allowed,

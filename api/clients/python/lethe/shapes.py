@@ -38,6 +38,9 @@ class Message(TypedDict):
     version: int  # 1 until the first edit
     edited_at: NotRequired[int]
     expires_at: NotRequired[int]
+    topic: NotRequired[str]  # this and the next two come from the route of WuKongIM
+    setting: NotRequired[int]
+    header: NotRequired[dict[str, int]]
     payload: Payload
     payload_encoding: Literal["utf8", "json", "base64"]
 

@@ -35,6 +35,10 @@ export interface Message {
   version: number;
   edited_at?: number;
   expires_at?: number;
+  /** This and the next two come from the route of WuKongIM. */
+  topic?: string;
+  setting?: number;
+  header?: { red_dot: number };
   /** Bytes are a Uint8Array. An integer beyond 2^53 is a bigint. Another inexact number is a JsonNumber. */
   payload: any;
   payload_encoding: "utf8" | "json" | "base64";
