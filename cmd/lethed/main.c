@@ -212,7 +212,10 @@ static void stop_http_and_node(struct running *running)
     if (thread_start(&watchdog.thread, "lethe-stop", watchdog_run, &watchdog) != OK)
         log_warn("lethed", "cannot limit the time of the stop");
 
-    /* The HTTP server stops first, because its open requests still need the node. */
+    /* The HTTP server stops first, because its open requests still need the node. That can take seconds, in which
+     * the node must get no more slots to lead. */
+    if (running->node != NULL)
+        node_announce_stop(running->node);
     http_stop(running->http, REPLIES_TIMEOUT_MS);
     config_view_free(running->config_view); /* the server has borrowed it until now */
     node_stop(running->node, timeout_ms);

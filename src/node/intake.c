@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Entry points for the network: passes the packets and frames of other nodes, and events of their connections, to
  * the parts of the node that handle them. Also has the table that maps each kind of call to its handler. */
+#include "node/disk/disk.h"
 #include "node/disk/space.h"
 #include "node/internal.h"
 #include "node/notifications/subscriptions.h"
@@ -113,7 +114,13 @@ static enum err receive_clock(struct node *node, node_id from, struct bytes body
     if (err != OK)
         return err;
 
+    /* A degraded node gives way only to a better voter. If that one stops, this node must be willing at once. */
+    const struct peer *peer = node_find_peer(node, from);
+    bool was_unwilling = peer->is_unwilling;
     time_receive(node, from, &clock);
+    if (peer->is_unwilling && !was_unwilling)
+        disk_report(node);
+
     last_backup_hear(node, NODE_BACKUP_ANY, clock.last_backup_ms);
     last_backup_hear(node, NODE_BACKUP_FULL, clock.last_full_backup_ms);
     return OK;

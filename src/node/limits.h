@@ -52,7 +52,7 @@ enum {
     NODE_ADMIT_LATE_ONE_OF = 16,       /* the adaptive limit shrinks if more than one in this many commands is late */
     NODE_LEADERLESS_MS = 1000,         /* a call waits this long for the next leader */
     NODE_LEADERLESS_MAX = 4096,        /* calls that wait for a leader; more are refused */
-    NODE_FORWARD_GRACE_MS = 500,       /* a forwarded call waits this long for the response of a former leader */
+    NODE_FORWARD_GRACE_MS = 500,       /* a forwarded call waits this long for a former leader that has fallen silent */
     NODE_QUERY_PATIENCE_MS = 1000,     /* after this time without a response, a read is sent to another member */
     NODE_QUERIES_MAX = 4096,           /* open reads for other nodes; more get BUSY */
     NODE_QUERIES_MAX_BYTES = 16 << 20, /* total size of the requests of those reads; more get BUSY */

@@ -59,6 +59,8 @@ void node_options_init(struct node_options *options);
 /* Opens the store and starts the threads of the node. Thread: main. Errors: those of store_open;
  * why says what to do. */
 MUST_USE enum err node_start(const struct node_options *options, struct node **ret_node, struct why *why);
+/* Makes the node the last choice as a leader, because node_stop will follow. It still serves calls. Thread: any */
+void node_announce_stop(struct node *node);
 /* Refuses new calls (ERR_STOPPING), hands over all leaderships, waits at most timeout_ms until open
  * calls have ended, and frees the node. Thread: main */
 void node_stop(struct node *node, uint32_t timeout_ms);
@@ -139,7 +141,7 @@ struct node_slot {
     bool replaying;        /* the replica is still applying the log that it had at startup */
     bool read_only;        /* writes are refused because of damaged data */
     bool uncopyable;       /* this is the only copy, and damaged rows prevent copying it to other nodes */
-    bool refuses_appends;  /* leader: because of read_only, or for lack of space */
+    bool refuses_appends;  /* leader: it refuses sends, or has long been unable to apply its entries */
     bool under_replicated; /* the slot has no leader, or a replica is missing, down or behind */
     /* `leader` is 0 only because leadership is being transferred. The slot counts as having a leader */
     bool in_handover;

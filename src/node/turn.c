@@ -153,6 +153,11 @@ void node_turn(struct node *node)
         return;
     }
 
+    if (atomic_load_explicit(&node->will_stop, memory_order_relaxed) && !node->has_announced_stop) {
+        node->has_announced_stop = true;
+        disk_report(node);
+        time_exchange_soon(node);
+    }
     if (atomic_load_explicit(&node->draining, memory_order_relaxed) && !node->has_begun_drain) {
         node->has_begun_drain = true;
         route_drain(node);
@@ -225,6 +230,12 @@ uint64_t node_next_deadline_ms(const struct node *node)
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 
+void node_announce_stop(struct node *node)
+{
+    atomic_store(&node->will_stop, true);
+    node->world.wake(node->world.arg);
+}
+
 void node_drain(struct node *node)
 {
     atomic_store(&node->draining, true);
@@ -243,8 +254,11 @@ bool node_is_drained(const struct node *node)
     if (has_open_calls || !list_is_empty(&node->dirty))
         return false;
 
-    /* Stay until the transfers of leadership have ended. Otherwise these slots would need an election. */
+    /* Stay until the transfers of leadership have ended, also those to this node. Otherwise these slots would need an
+     * election. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
+        if (node->groups[i].role == RAFT_CANDIDATE)
+            return false;
         if (node->groups[i].role == RAFT_LEADER && !group_is_alone(&node->groups[i])) {
             struct raft_status status;
             raft_status(node->groups[i].raft, &status);

@@ -181,6 +181,8 @@ void election_tick(struct raft *raft)
     enum { DOUBLINGS_MAX = 3 };
     if (!is_vote_durable(raft) || ++raft->election_elapsed < ticks_until_campaign(raft))
         return;
+    if (raft->role == RAFT_CANDIDATE && raft->may_lead == RAFT_LEAD_NO) /* it has failed to complete a transfer */
+        state_become_follower(raft, raft->term, /* leader */ 0);
     if (raft->tick < raft->gives_way_until_tick || !is_willing(raft))
         return;
 

@@ -140,6 +140,8 @@ void state_become_leader(struct raft *raft)
      * refused, and then hands the leadership to that one (must_campaign_quarantined in election.c). */
     if (raft->quarantined)
         transfer_leave_to(raft, raft->last_refused_candidate);
+    else if (raft->may_lead == RAFT_LEAD_NO) /* it has only completed a transfer */
+        transfer_leave(raft);
 }
 
 void state_hear_leader(struct raft *raft, const struct raft_packet *packet)

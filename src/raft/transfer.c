@@ -75,6 +75,24 @@ static void hand_over_if_possible(struct raft *raft)
         begin_transfer(raft, heir);
 }
 
+/* Returns a voter that may lead, and whose log is still being probed, or 0. A new leader has only such peers. */
+static node_id find_probed_voter(const struct raft *raft)
+{
+    for (uint32_t i = 0; i < raft->peers_count; i++) {
+        const struct progress *p = &raft->peers[i];
+        if (transfer_may_lead(p) && p->state == RAFT_PROBE && raft->tick - p->heard_tick < raft->options.election_ticks)
+            return p->peer;
+    }
+    return 0;
+}
+
+/* Whether the target has become unwilling, and has not begun an election: it has still replied in this term more than
+ * a tick after the transfer began. */
+static bool has_declined(const struct raft *raft, const struct progress *target)
+{
+    return target->unable && raft->tick - target->heard_tick + 1 < raft->transfer_elapsed;
+}
+
 void transfer_tick(struct raft *raft)
 {
     if (raft->transfer_to == 0) {
@@ -83,11 +101,19 @@ void transfer_tick(struct raft *raft)
         return;
     }
 
-    /* A target that has become unwilling ignores TAKE_OVER. A leader that must go would leave the group without one. */
+    /* A target that has become unwilling ignores TAKE_OVER, and one that has never replied may be down. A leader that
+     * must go would leave the group without one. */
     const struct progress *target = member_peer(raft, raft->transfer_to);
-    node_id heir = raft->leaving && target != NULL && target->unable ? find_heir(raft, /* min_match */ 0) : 0;
+    bool is_doubtful = target != NULL && (target->unable || target->boot == 0);
+    node_id heir = raft->leaving && is_doubtful ? find_heir(raft, /* min_match */ 0) : 0;
     if (heir != 0) {
         begin_transfer(raft, heir);
+        return;
+    }
+
+    /* Any other leader accepts entries again, because calls wait for less than the timeout. */
+    if (!raft->leaving && target != NULL && has_declined(raft, target)) {
+        transfer_cancel(raft);
         return;
     }
 
@@ -133,6 +159,8 @@ void transfer_leave(struct raft *raft)
         return; /* the running transfer now ends the leadership, whether it succeeds or not */
 
     node_id heir = find_heir(raft, /* min_match */ 0);
+    if (heir == 0 && !replicate_has_own_term_commit(raft))
+        heir = find_probed_voter(raft);
     if (heir == 0)
         state_become_follower(raft, raft->term, /* leader */ 0);
     else
@@ -145,13 +173,15 @@ void transfer_leave_to(struct raft *raft, node_id heir)
     begin_transfer(raft, heir);
 }
 
-/* Gives up the leadership or the campaign if this node may no longer lead. */
+/* Gives up the leadership or the campaign if this node may no longer lead. But the campaign of a transfer has already
+ * deposed the leader, and the others would wait for a timeout. So it goes on, and its winner hands the group on. */
 static void leave_when_unfit(struct raft *raft)
 {
     bool is_candidate = raft->role == RAFT_CANDIDATE_PRE || raft->role == RAFT_CANDIDATE;
+    bool completes_transfer = raft->campaign_transfer && !raft->quarantined;
     if (raft->role == RAFT_LEADER && (raft->may_lead == RAFT_LEAD_NO || raft->quarantined))
         transfer_leave(raft);
-    else if (is_candidate && !election_is_fit(raft))
+    else if (is_candidate && !election_is_fit(raft) && !completes_transfer)
         state_become_follower(raft, raft->term, /* leader */ 0);
 }
 

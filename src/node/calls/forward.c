@@ -98,6 +98,15 @@ static bool is_for_one_node(const struct node_call *call)
     return call->kind == NODE_CALL_QUESTION || call->kind == NODE_CALL_ANNOUNCE;
 }
 
+/* Returns how long a call waits for a former leader. One that was heard just now has handed the slot over, and will
+ * answer, however busy it is. One that was replaced by an election has been silent for longer. */
+static uint64_t grace_ms_of(const struct node *node, node_id former)
+{
+    const struct peer *peer = node_find_peer(node, former);
+    bool was_just_heard = peer != NULL && node->now_ms - peer->contact_ms < NODE_SECOND_MS;
+    return was_just_heard ? NODE_PEER_SILENT_MS : NODE_FORWARD_GRACE_MS;
+}
+
 /* Called when the slot has a new leader. Handles the calls that still wait for a response from a former leader, which
  * either answers soon or is cut off and never answers. A read is simply sent again, to the new leader. Any other call
  * may already have had an effect, and must not be repeated. Its deadline is shortened, so that its client does not wait
@@ -116,7 +125,7 @@ void forward_leader_changed(struct group *group)
         if (call->kind == NODE_CALL_READ)
             query_leader_changed(group, call);
         else
-            waiter_shorten_deadline(node, call, node->now_ms + NODE_FORWARD_GRACE_MS);
+            waiter_shorten_deadline(node, call, node->now_ms + grace_ms_of(node, call->priv.forwarded_to));
     }
 }
 

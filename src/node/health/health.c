@@ -61,6 +61,7 @@ struct link {
     uint16_t distance_ms;
     uint64_t asked_ms;  /* the oldest ping without an answer; 0: there is none */
     uint32_t waited_s;  /* for that answer. It is counted, so that a pause of this node does not add to it */
+    uint32_t silent_s;  /* of these, since it last answered any ping. On a full link, answers are late but steady */
     uint64_t outage_ms; /* when the last outage ended; 0: there was none */
     bool has_report;
     struct frame_health report;
@@ -274,7 +275,7 @@ static struct frame_delay ping_bounds(const struct link *link, uint64_t now_ms)
 static const struct frame_health *report_of(const struct node *node, const struct peer *peer)
 {
     const struct link *link = link_to(node, peer->member.id);
-    return link->has_report && link->waited_s < SILENT_S ? &link->report : NULL;
+    return link->has_report && link->silent_s < SILENT_S ? &link->report : NULL;
 }
 
 static bool is_self(const struct node *node, const struct peer *peer)
@@ -292,7 +293,7 @@ static bool cannot_lead(const struct node *node)
 
 static enum fitness own_fitness(const struct node *node)
 {
-    if (cannot_lead(node) || time_is_lacking(node) || node->has_damaged_table)
+    if (node->has_announced_stop || cannot_lead(node) || time_is_lacking(node) || node->has_damaged_table)
         return FITNESS_UNWILLING;
 
     const struct health *health = node->health;
@@ -443,6 +444,8 @@ void health_receive(struct node *node, node_id from, const struct frame_clock *c
     node_find_peer(node, from)->is_unwilling = clock->health.fitness == FITNESS_UNWILLING;
 
     uint64_t now_ms = boot_now(node);
+    if (clock->answered_ms != 0 && clock->answered_ms <= now_ms)
+        link->silent_s = 0;
     if (link->asked_ms != 0 && clock->answered_ms >= link->asked_ms && clock->answered_ms <= now_ms)
         record_answer(link, clock->answered_ms, now_ms);
 }
@@ -599,8 +602,11 @@ bool health_each_second(struct node *node)
 
     /* The ping that this very turn has sent cannot have an answer yet. */
     uint64_t now_ms = boot_now(node);
-    for (size_t i = 0; i < NODE_MEMBERS_MAX; i++)
-        health->links[i].waited_s += health->links[i].asked_ms != 0 && health->links[i].asked_ms < now_ms;
+    for (struct link *link = health->links; link < health->links + NODE_MEMBERS_MAX; link++) {
+        bool has_waited = link->asked_ms != 0 && link->asked_ms < now_ms;
+        link->waited_s += has_waited;
+        link->silent_s += has_waited;
+    }
 
     bool had_cuts = window_rank(&health->cuts, WINDOW, 1) > 0;
     bool has_changed = renew_verdict(node);

@@ -94,14 +94,19 @@ static uint8_t find_node_index(const struct node_leader_plan *plan, node_id id)
     return BALANCE_NO_NODE;
 }
 
+static void count_slot_for(uint8_t node, struct node_leader_plan *plan)
+{
+    if (node != BALANCE_NO_NODE) {
+        plan->nodes[node].before++;
+        plan->nodes[node].after++;
+    }
+}
+
 /* Sets the slot's leader, and counts the slot for that node in the plan. The plan must already list all nodes. */
 static void set_and_count_leader(struct balance_slot *slot, node_id leader, struct node_leader_plan *plan)
 {
     slot->leader = find_node_index(plan, leader);
-    if (slot->leader != BALANCE_NO_NODE) {
-        plan->nodes[slot->leader].before++;
-        plan->nodes[slot->leader].after++;
-    }
+    count_slot_for(slot->leader, plan);
 }
 
 static void add_candidate(struct balance_slot *slot, uint8_t node)
@@ -269,6 +274,17 @@ static bool leads_too_many(const struct node *node, const struct node_leader_pla
     return false;
 }
 
+/* Counts a slot whose leader is unknown here for each other voter. The slot may well have a leader whose reports and
+ * heartbeats are late, as on a full link, or it is about to get one. So no peer seems to lead fewer slots than it does,
+ * and a move that this node plans is right whoever leads. */
+static void count_for_other_voters(const struct group *group, struct node_leader_plan *plan)
+{
+    struct members_replica_set voters = members_voters(group);
+    for (uint8_t i = 0; i < voters.count; i++)
+        if (voters.ids[i] != group->node->options.id)
+            count_slot_for(find_node_index(plan, voters.ids[i]), plan);
+}
+
 /* Sets the leader of each of `slots`, and counts in the plan how many slots each node leads. Returns false if the
  * counts are not reliable yet. */
 static bool count_leaders(const struct node *node, struct balance_slot *slots, struct node_leader_plan *plan)
@@ -282,16 +298,10 @@ static bool count_leaders(const struct node *node, struct balance_slot *slots, s
         if (!has_replica && !announce_is_fresh(node))
             return false;
 
-        /* During a change of leader, which began at handover_ms, no leader is reported. Counting now would miss one
-         * slot of the new leader, and the plan would give that node too many slots.
-         *
-         * So return false during the first few seconds (UP_MS). If there is still no report then, the slot counts
-         * for no node. */
-        bool is_unreported = !has_replica && group->reported_leader == 0;
-        bool is_recent = group->handover_ms != 0 && node->now_ms - group->handover_ms < UP_MS;
-        if (is_unreported && is_recent)
-            return false;
-        set_and_count_leader(&slots[i], has_replica ? group->leader : group->reported_leader, plan);
+        node_id leader = has_replica ? group->leader : group->reported_leader;
+        set_and_count_leader(&slots[i], leader, plan);
+        if (leader == 0)
+            count_for_other_voters(group, plan);
     }
     return true;
 }

@@ -48,10 +48,12 @@ struct node {
     void (*publish_groups)(struct node *node);
 
     bool is_failed;       /* node_fail was called: nothing is sent or written any more */
+    bool has_announced_stop; /* it has told its cores and its peers of will_stop */
     bool has_begun_drain; /* the node drains, and has begun to transfer its leaderships */
     bool is_ending;       /* node_end_calls was called: open calls are ended, new ones are refused */
     bool is_publish_due;  /* stats.c must copy the state for other threads at the end of this turn */
     /* Thread: any */
+    atomic_bool will_stop;         /* node_announce_stop was called */
     atomic_bool draining;          /* node_drain was called: new calls are refused */
     atomic_bool has_damaged_table; /* an SST file is damaged: the latest result of store_has_damage */
     atomic_bool has_damage;        /* is_damaged is set in at least one group */

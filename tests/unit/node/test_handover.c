@@ -207,6 +207,22 @@ START_TEST(a_command_succeeds_if_the_target_of_a_transfer_stops)
 }
 END_TEST
 
+/* The follower learns of the next leader a second before the response of the former one arrives. */
+START_TEST(a_forwarded_command_outlasts_a_handover)
+{
+    struct world *world = world_of(1, 1, false);
+    node_id leader = elected(world), to = node_after(leader, 3), follower = node_after(to, 3);
+    struct test_call transfer, send;
+    world->delay_ms[leader][follower] = 1000;
+    ck_assert_int_eq(test_call_command(world, follower, &send, 0, test_append("c", "x", NULL), 5000), OK);
+    world_run(world, 10);
+    ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, to, 2000), OK);
+    expect_ok(world, &transfer, 100);
+    expect_ok(world, &send, 1500);
+    world_free(world);
+}
+END_TEST
+
 /* Calls at the other nodes are served by the next leader. */
 START_TEST(calls_succeed_while_the_leader_drains)
 {
@@ -449,6 +465,67 @@ START_TEST(leaders_are_spread_evenly)
     }
     ck_assert_uint_eq(later, changes);
     world_free(world);
+}
+END_TEST
+
+/* It may still answer its clients for some seconds. */
+START_TEST(a_node_that_will_stop_gets_no_slot)
+{
+    struct world *world = lopsided(5, true);
+    uint32_t counts[4];
+    node_announce_stop(world_node(world, 3));
+    for (int second = 0; second < 20; second++) {
+        world_run(world, 1000);
+        count_leaders(world, 12, counts);
+        ck_assert_uint_eq(counts[3], 0);
+    }
+    (void)test_send(world, 3, "still served");
+    world_free(world);
+}
+END_TEST
+
+/* The target of a transfer begins to stop after delay_ms, and ends as soon as it is drained, or if !ends, never. */
+static void stop_target_after(uint64_t delay_ms, bool ends)
+{
+    enum { SYNC_MS = 35, STEP_MS = 10, SENDS = 20, SEND_EACH_MS = 100 };
+    struct world *world = world_of(delay_ms, 1, false);
+    node_id leader = elected(world), target = leader % 3 + 1;
+    for (node_id id = 1; id <= 3; id++)
+        world->machines[id].slow_ms = SYNC_MS;
+    world->delay_ms[leader][target] = STEP_MS;
+    ck_assert(balance_hand_over(&world_node(world, leader)->groups[0], target));
+    machine_turn(&world->machines[leader]);
+
+    struct test_call sends[SENDS];
+    for (uint64_t ms = 0; ms < (uint64_t)SENDS * SEND_EACH_MS; ms += STEP_MS) {
+        if (ms == delay_ms)
+            node_drain(world_node(world, target));
+        if (ms % SEND_EACH_MS == 0) {
+            struct blob *command = test_append("c", "x", NULL);
+            ck_assert_int_eq(test_call_command(world, leader, &sends[ms / SEND_EACH_MS], 0, command, 5000), OK);
+        }
+        world_run(world, STEP_MS);
+        if (ends && world_node(world, target) != NULL && node_is_drained(world_node(world, target))) {
+            world_run(world, 50); /* as lethed, which lingers to send its last packets */
+            world_stop(world, target);
+            world_report_gone(world, target);
+        }
+    }
+
+    for (size_t i = 0; i < SENDS; i++)
+        expect_ok(world, &sends[i], 5000);
+    ck_assert_uint_ne(world_leader(world, 0), target);
+    ck_assert(!ends || world_node(world, target) == NULL);
+    world_free(world);
+}
+
+/* The stop meets the target before TAKE_OVER, as a candidate, and as a leader that has heard no one yet. */
+START_TEST(no_send_fails_whenever_the_target_of_a_transfer_stops)
+{
+    for (uint64_t delay_ms = 0; delay_ms <= 300; delay_ms += 20) {
+        stop_target_after(delay_ms, /* ends */ true);
+        stop_target_after(delay_ms, /* ends */ false);
+    }
 }
 END_TEST
 
@@ -907,25 +984,28 @@ START_TEST(leaders_stay_while_that_of_another_slot_is_unknown)
     struct world *world = test_world_of(&options, NULL);
     world_run(world, SETTLE_MS);
 
-    /* Node 1 leads its three slots, which is too many. It has no replica of the fourth. */
+    /* Node 1 leads two of its three slots, and has no replica of the fourth. Another node leads the third. */
     struct node *node = world_node(world, 1);
     struct group *fourth = NULL;
+    uint32_t held = 0;
     for (slot_id slot = 0; slot < SLOTS; slot++) {
-        if (atomic_load(&node->groups[slot].holds)) {
-            struct test_call transfer;
-            ck_assert_int_eq(test_call_transfer(world, 1, &transfer, slot, /* to */ 1, SETTLE_MS), OK);
-            expect_ok(world, &transfer, SETTLE_MS);
-        } else {
+        if (!atomic_load(&node->groups[slot].holds)) {
             fourth = &node->groups[slot];
+            continue;
         }
+        struct members_replica_set voters = members_voters(&node->groups[slot]);
+        node_id to = ++held <= 2 ? 1 : voters.ids[voters.ids[0] == 1];
+        struct test_call transfer;
+        ck_assert_int_eq(test_call_transfer(world, 1, &transfer, slot, to, SETTLE_MS), OK);
+        expect_ok(world, &transfer, SETTLE_MS);
     }
     ck_assert_ptr_nonnull(fourth);
     world_run(world, SETTLE_MS);
 
-    /* The fourth slot has just been announced without a leader, so the counts of leaders are incomplete. */
+    /* The fourth slot is announced without a leader. So no node is known to lead nothing, however long that lasts. */
     node_id leader = fourth->reported_leader;
     fourth->reported_leader = 0;
-    fourth->handover_ms = node->now_ms;
+    fourth->handover_ms = 0;
     ck_assert_uint_eq(balance_once(node), 0);
 
     fourth->reported_leader = leader;
@@ -1016,10 +1096,11 @@ Suite *suite_handover(void)
         a_call_without_a_replica_ends_soon_after_an_election, no_other_node_answers_a_refused_announcement,
         a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,
         a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
-        leaders_stay_when_balancing_is_off, leaders_stay_while_that_of_another_slot_is_unknown,
-        leaders_stay_while_slot_0_has_no_majority, a_peer_that_answers_rarely_counts_as_up,
-        an_old_refusal_does_not_explain_why_a_peer_is_down, a_handover_is_no_outage,
-        a_majority_that_is_lost_in_a_handover_is_reported_at_once, a_handover_that_does_not_end_is_an_outage,
-        a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
+        a_node_that_will_stop_gets_no_slot, a_forwarded_command_outlasts_a_handover,
+        no_send_fails_whenever_the_target_of_a_transfer_stops, leaders_stay_when_balancing_is_off,
+        leaders_stay_while_that_of_another_slot_is_unknown, leaders_stay_while_slot_0_has_no_majority,
+        a_peer_that_answers_rarely_counts_as_up, an_old_refusal_does_not_explain_why_a_peer_is_down,
+        a_handover_is_no_outage, a_majority_that_is_lost_in_a_handover_is_reported_at_once,
+        a_handover_that_does_not_end_is_an_outage, a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
         a_command_succeeds_in_the_turn_in_which_the_leader_becomes_known);
 }
