@@ -9,6 +9,7 @@
 "use strict";
 
 const POLL_MS = 2000;
+const REPLY_MS = 8000; // how long a request waits for its reply
 const PRESS_MS = 5000; // how long an update waits for the release of a link or button
 const HISTORY = 90; // points per chart
 const SAMPLES_MS = 61000; // how long samples of the metrics are kept
@@ -49,12 +50,24 @@ class Problem extends Error {
   }
 }
 
+// A problem in the words of this page, such as a request without a usable reply. Its status is 0.
+const ownProblem = (detail) => new Problem(0, { detail });
+
+// Returns the text of an error. Any error but a Problem is the browser's, whose words mean nothing to an operator.
+function textOf(problem) {
+  if (problem instanceof Problem) return problem.message;
+  console.error(problem);
+  return "the page cannot show this; the browser's console has the reason";
+}
+
+// Throws only a Problem.
 async function request(path, options = {}) {
   const headers = new Headers({ Accept: options.accept || "application/json" });
   const token = sessionStorage.getItem("lethe-token");
+  if (/[^ -~]/.test(token ?? "")) throw new Problem(401, { detail: "the token has a character that no token has" });
   if (token) headers.set("Authorization", "Bearer " + token);
   const abort = new AbortController();
-  const timer = setTimeout(() => abort.abort(), 8000);
+  const timer = setTimeout(() => abort.abort(), REPLY_MS);
   try {
     const sent = options.post ? { method: "POST", body: JSON.stringify(options.post) } : {};
     if (sent.body) headers.set("Content-Type", "application/json");
@@ -64,6 +77,10 @@ async function request(path, options = {}) {
     const body = isJson ? await reply.json() : await reply.text();
     if (!reply.ok) throw new Problem(reply.status, isJson ? body : null);
     return options.withNode ? { body, node: reply.headers.get("Lethe-Node") } : body;
+  } catch (problem) {
+    if (problem instanceof Problem) throw problem;
+    if (abort.signal.aborted) throw ownProblem("no reply within " + ago(REPLY_MS));
+    throw ownProblem(problem instanceof SyntaxError ? "the reply is not valid JSON" : "the connection has failed");
   } finally {
     clearTimeout(timer);
   }
@@ -150,7 +167,7 @@ async function drawPart(id, draw) {
 const isDenied = (problem) => problem.status === 401 || problem.status === 403;
 const explain = (problem) => isDenied(problem)
   ? `Access denied: ${problem.message}. Use the Token button to enter a token.`
-  : problem.message;
+  : textOf(problem);
 
 // Each column has a name, a function `of` that returns its cell for a row, and optionally a class.
 function table(columns, rows, none) {
@@ -404,7 +421,7 @@ async function updateTotals() {
   const began = performance.now();
   if (began < state.totalsDue) return;
   state.totalsDue = Infinity;
-  const reasonOf = (problem) => problem.code === "no_leader" ? "" : ": " + problem.message; // the summary has that one
+  const reasonOf = (problem) => problem.code === "no_leader" ? "" : ": " + textOf(problem); // the summary has that one
   const unknown = (name) => (problem) => [["unknown", name + reasonOf(problem)]];
   const stored = await ask("/v1/messages:count", { post: { all: true } }).then(
     (found) => [counted(found.message_count, "message"), [bytes(found.bytes), "size of the messages"]],
@@ -707,7 +724,7 @@ async function progressOfJob(id) {
 // once all steps are done, otherwise long enough to keep below about 15 requests per second.
 async function progressOfAll(items, idOf, progressOf) {
   for (const [id, progress] of state.progress) if (performance.now() > progress.expires) state.progress.delete(id);
-  const unknown = (problem) => ({ waits: ["unknown: " + problem.message] });
+  const unknown = (problem) => ({ waits: ["unknown: " + textOf(problem)] });
   return new Map(await Promise.all(items.map(async (item) => {
     const id = idOf(item);
     const progress = state.progress.get(id) || await progressOf(item).catch(unknown);
@@ -903,7 +920,7 @@ function holdState(hold) {
 
 async function holdsPart() {
   const { holds } = await ask("/v1/admin/holds").catch((problem) => {
-    throw problem.status === 403 ? new Error("Only the role admin sees the list of holds.") : problem;
+    throw problem.status === 403 ? ownProblem("Only the role admin sees the list of holds.") : problem;
   });
   return table([
     { name: "Hold", of: (h) => h.name },
@@ -1175,7 +1192,7 @@ function complain(problem) {
 function loseContact(problem) {
   const node = state.cluster ? "Node " + state.cluster.served_by : "This node";
   complain(problem);
-  if (!problem.status)
+  if (problem.status === 0)
     $("banner").textContent = node + " does not respond (" + problem.message + "). Retrying.";
   if (state.updated)
     $("banner").textContent += " The figures below are from " + time(state.updated) + " UTC.";

@@ -631,6 +631,35 @@ def test_one_request_fails(nodes, browser):
     shows(browser, "#erasures", "Access denied")
 
 
+def test_no_words_of_the_browser(nodes, browser):
+    """However a request or a part fails, the page says so in its own words."""
+    open_fast(nodes, browser, "overview")
+    browser.run(
+        """
+        const [wait, send] = [setTimeout, fetch];
+        window.fault = null;
+        window.setTimeout = (f, ms, ...more) => wait(f, ms === REPLY_MS && window.hurry ? 0 : ms, ...more);
+        window.fetch = (path, how) => fault && path.includes("alarms") ? fault(how.signal) : send(path, how);
+        window.never = (signal) => new Promise((_, fail) => { signal.onabort = () => fail(signal.reason); });
+        window.json = (text) => new Response(text, { headers: { "Content-Type": "application/json" } });"""
+    )
+    for fault, words in (
+        ("() => Promise.reject(new TypeError('Failed to fetch'))", "the connection has failed"),
+        ("() => json('{')", "the reply is not valid JSON"),
+        ("() => json('{}')", "the page cannot show this"),
+    ):
+        browser.run(f"fault = {fault}")
+        shows(browser, "#alarms", words)
+
+    late = "fault = never; hurry = true; const reply = request('/v1/alarms'); hurry = false; fault = null;"
+    check(browser.run(late + "return reply.catch(explain)") == "no reply within 8 s")
+
+    browser.run("sessionStorage.setItem('lethe-token', '\\u20ac')")
+    shows(browser, "#banner", "the token has a character that no token has")
+    browser.run("sessionStorage.removeItem('lethe-token')")
+    browser.complaints()  # drops what the page has logged of the empty reply
+
+
 def test_missing_figures(nodes, browser):
     """What a reply lacks is not shown as zero, as nothing, or as healthy."""
     open_fast(nodes, browser, "overview")
@@ -816,6 +845,7 @@ TESTS = (
     test_no_texts_without_updates,
     test_paging_after_deletes,
     test_one_request_fails,
+    test_no_words_of_the_browser,
     test_missing_figures,
     test_theme_and_jobs,
     test_long_list_of_deletes,
