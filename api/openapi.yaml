@@ -4965,7 +4965,7 @@ components:
           properties:
             serving:
               type: boolean
-              description: Every slot has a leader, and accepts sends.
+              description: Every slot can store a send.
             healthy:
               type: boolean
               description: >-

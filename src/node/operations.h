@@ -185,6 +185,9 @@ struct node_alarm {
     char detail[NODE_ALARM_DETAIL_BYTES]; /* describes the latest occurrence in one line; never contains message data */
 };
 const char *node_alarm_slug(enum node_alarm_kind kind); /* static text */
+/* The detail of NOSPACE names this option if, and only if, the disk is full, and not only nearly full. Its node then
+ * stores no send, even as a follower. Other nodes rely on that, also those of other versions. */
+#define NODE_HARD_LIMIT_OPTION "storage.hard_free_bytes"
 /* Copies the raised alarms of this node, and returns their number. */
 uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KINDS]);
 /* Copies the most overdue item of each kind of background work. */

@@ -21,13 +21,15 @@
 
 /* A leadership transfer that takes longer counts as failed. It needs two syncs, which are slow on a busy machine. */
 enum { HANDOVER_MAX_MS = 5000 };
-/* A node is reported as stalled if its loop or its disk batch has made no progress for this long. */
+/* A node is reported as stalled if its loop or its disk batch has made no progress for this long, and a slot
+ * if its leader has applied none of its waiting entries. */
 enum { STALLED_MS = 4000 };
 
 /* The published copies. Protected by view_lock. */
 struct views {
     struct node_slot *slots;    /* owned, by slot */
     uint64_t *handovers_ms;     /* owned, by slot: handover_ms of the group */
+    uint64_t *waits_ms;         /* owned, by slot: see is_slot_stalled */
     uint64_t progress_ms;       /* start of the running disk batch or, if there is none, time of the last publication */
     struct node_metrics gauges; /* only the fields that fill_gauges sets */
     struct node_readiness readiness;
@@ -47,6 +49,7 @@ void stats_new(struct node *node)
 
     views->slots = alloc_array(node->groups_count, sizeof(*views->slots));
     views->handovers_ms = alloc_array(node->groups_count, sizeof(*views->handovers_ms));
+    views->waits_ms = alloc_array(node->groups_count, sizeof(*views->waits_ms));
     for (slot_id i = 0; i < node->groups_count; i++)
         views->slots[i].slot = i;
 }
@@ -55,6 +58,7 @@ void stats_free(struct node *node)
 {
     free(node->driver->views->slots);
     free(node->driver->views->handovers_ms);
+    free(node->driver->views->waits_ms);
     free(node->driver->views);
 }
 
@@ -88,6 +92,10 @@ static bool is_up_to_date(const struct node *node, const struct raft_status *sta
     if (peer == NULL || progress_of(peer) != NODE_REPLICATE || !node_peer_is_up(node, id))
         return false;
     if (peer->amnesia || peer->damaged)
+        return false;
+
+    /* If sends are refused already, nothing is lost by a stop, and the operator may need it to enlarge a disk. */
+    if (space_is_peer_full(node, peer) && !space_refuses_appends(&node->groups[status->slot]))
         return false;
     return status->last.index - peer->match <= node->options.replica_lag_threshold;
 }
@@ -181,6 +189,17 @@ static bool is_replaying(const struct group *group)
     return group->applied < group->applying || has_new_leader;
 }
 
+/* Returns whether this leader has entries, and has applied none for STALLED_MS. A send would wait behind them, whatever
+ * the cause. Call it before `old`, the slot's view, is updated. It records since when the next entry has waited. */
+static bool is_slot_stalled(const struct group *group, const struct raft_status *status, const struct node_slot *old)
+{
+    uint64_t *since_ms = &group->node->driver->views->waits_ms[group->slot];
+    bool was_waiting = old->role == RAFT_LEADER && old->term == status->term && old->applied_index < old->last_index;
+    if (!was_waiting || status->role != RAFT_LEADER || group->applied != old->applied_index)
+        *since_ms = group->node->now_ms;
+    return group->node->now_ms - *since_ms > STALLED_MS;
+}
+
 static void update_view(struct group *group, struct node_slot *view)
 {
     struct raft_status status;
@@ -189,6 +208,7 @@ static void update_view(struct group *group, struct node_slot *view)
     /* A slot briefly has no leader during a handover, and that must not look like an outage. */
     group_detect_handover(group, status.leader, status.term);
 
+    bool is_stalled = is_slot_stalled(group, &status, view);
     view->slot = group->slot;
     view->holds = atomic_load(&group->holds);
     view->leader = view->holds ? status.leader : group->reported_leader;
@@ -211,7 +231,7 @@ static void update_view(struct group *group, struct node_slot *view)
     view->undecided = status.role == RAFT_LEADER && group->is_undecided;
     bool is_only_voter_halted = replica_is_halted(group) && group_is_only_voter(group); /* no other node can lead */
     view->read_only = view->undecided || is_only_voter_halted;
-    view->refuses_appends = view->read_only || space_refuses_appends(group);
+    view->refuses_appends = route_refuses_sends(group) || is_stalled;
     view->replaying = is_replaying(group) && !status.installing;
     view->uncopyable = status.role == RAFT_LEADER && group->is_uncopyable;
 

@@ -192,6 +192,8 @@ bool raft_is_fit(const struct raft *raft);               /* neither in amnesia n
 bool raft_is_voter(const struct raft *raft, node_id id); /* in a joint configuration: of the old or the new voters */
 /* Whether this node leads, and no majority of the voters has disk_low_mb free. */
 bool raft_is_disk_low(const struct raft *raft);
+/* Whether this node leads, and cannot commit without a peer that has less than full_mb free. */
+bool raft_needs_full_disk(const struct raft *raft, uint32_t full_mb);
 /* On a leader, returns the last index that all recently active peers have. On other nodes, returns the last index of
  * the log. */
 raft_index raft_shared_index(const struct raft *raft);
@@ -260,7 +262,7 @@ void raft_send_commit(struct raft *raft);
  * the driver reports the size here. count is 0 if the entries after `last` could not be read. */
 void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count, uint32_t bytes);
 /* Sets whether this node is willing to lead, and its free disk space. With RAFT_LEAD_NO a leader transfers the
- * leadership, or steps down. */
+ * leadership, or steps down. The target of a transfer first completes its campaign. */
 void raft_may_lead(struct raft *raft, enum raft_may_lead may_lead, uint32_t disk_free_mb);
 void raft_set_disk_low(struct raft *raft, uint32_t disk_low_mb);
 /* Sets whether the rows of this replica are damaged. A leader with damaged rows gives up the leadership. */

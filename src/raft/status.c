@@ -41,6 +41,36 @@ bool raft_is_disk_low(const struct raft *raft)
            quorum_majority_vote(config->voters, config->voters_count, space_ballot_of, raft) == QUORUM_LOST;
 }
 
+struct storing_poll {
+    const struct raft *raft;
+    uint32_t full_mb;
+};
+
+static bool is_full_voter(const struct progress *p, uint32_t full_mb)
+{
+    return !p->learner && p->has_reported_disk && p->disk_free_mb < full_mb;
+}
+
+/* Callback for quorum_vote. Returns -1 if the voter is full, silent, or does not count for a commit, else 1. */
+static int storing_ballot_of(const void *arg, node_id voter)
+{
+    const struct storing_poll *poll = arg;
+    const struct progress *p = member_peer(poll->raft, voter);
+    if (p == NULL) /* the leader itself */
+        return 1;
+    bool is_silent = poll->raft->tick - p->heard_tick >= poll->raft->options.election_ticks;
+    return is_silent || p->amnesia || p->forgot || is_full_voter(p, poll->full_mb) ? -1 : 1;
+}
+
+bool raft_needs_full_disk(const struct raft *raft, uint32_t full_mb)
+{
+    const struct storing_poll poll = {raft, full_mb};
+    for (uint32_t i = 0; raft->role == RAFT_LEADER && i < raft->peers_count; i++)
+        if (is_full_voter(&raft->peers[i], full_mb))
+            return quorum_vote(member_config(raft), storing_ballot_of, &poll) == QUORUM_LOST;
+    return false;
+}
+
 bool raft_is_fit(const struct raft *raft)
 {
     return !raft->amnesia && !raft->quarantined;

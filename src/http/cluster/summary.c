@@ -5,6 +5,7 @@
 #include "http/cluster/summary.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 static void count_need(struct slot_census *census, node_id node)
 {
@@ -19,15 +20,50 @@ static void count_need(struct slot_census *census, node_id node)
     census->needs_count = MAX(census->needs_count, at + 1);
 }
 
-/* A leader that has lost its majority stays the leader for a few seconds, but commits nothing. */
-static bool has_majority_answered(const struct reports *reports, const struct node_slot *slot)
+/* Returns the node's alarm of this kind, if it has reported one that is active, or that is not. Otherwise NULL. */
+static const struct node_alarm *find_alarm(const struct reported *reported, enum node_alarm_kind kind, bool is_active)
+{
+    for (uint32_t i = 0; reported->failure == NULL && i < reported->report.alarms_count; i++)
+        if (reported->report.alarms[i].kind == kind && reported->report.alarms[i].active == is_active)
+            return &reported->report.alarms[i];
+    return NULL;
+}
+
+enum disk { DISK_FULL, DISK_NEARLY_FULL, DISK_FREE };
+
+static enum disk disk_of(const struct reported *reported)
+{
+    const struct node_alarm *alarm = find_alarm(reported, NODE_ALARM_NOSPACE, /* is_active */ true);
+    if (alarm == NULL)
+        return DISK_FREE;
+    return strstr(alarm->detail, NODE_HARD_LIMIT_OPTION) != NULL ? DISK_FULL : DISK_NEARLY_FULL;
+}
+
+typedef bool voter_test(const struct reported *reported, const struct node_replica *replica);
+
+static bool is_silent(const struct reported *reported, const struct node_replica *replica)
+{
+    (void)replica;
+    return reported->failure != NULL;
+}
+
+/* A new leader has not heard from its followers yet, which is no sign that they are down. */
+static bool cannot_store(const struct reported *reported, const struct node_replica *replica)
+{
+    bool awaits_copy = replica->state == NODE_DELTA || replica->state == NODE_FULL;
+    bool is_cut_off = replica->state == NODE_DOWN && !replica->unheard;
+    return is_silent(reported, replica) || awaits_copy || is_cut_off || disk_of(reported) == DISK_FULL;
+}
+
+/* Whether the slot has a majority without the voters for which `is_missing` holds. */
+static bool has_majority_without(const struct reports *reports, const struct node_slot *slot, voter_test *is_missing)
 {
     uint32_t voters = 0, missing = 0;
     for (const struct node_replica *replica = slot->replicas; replica < slot->replicas + slot->replicas_count;
          replica++) {
         voters += !replica->learner;
         for (uint32_t i = 0; !replica->learner && i < reports->count; i++)
-            missing += reports->nodes[i].node == replica->node && reports->nodes[i].failure != NULL;
+            missing += reports->nodes[i].node == replica->node && is_missing(&reports->nodes[i], replica);
     }
     return missing == 0 || 2 * missing < voters;
 }
@@ -36,16 +72,22 @@ void summary_count_slot(struct slot_census *census, const struct reports *report
                         bool is_leader_view)
 {
     census->total++;
-    if (!is_leader_view || !has_majority_answered(reports, slot)) {
+
+    /* A leader that has lost its majority stays the leader for a few seconds, but commits nothing. */
+    if (!is_leader_view || !has_majority_without(reports, slot, is_silent)) {
         bool has_leader = slot->leader != 0 || slot->in_handover;
         census->silent += has_leader;
         census->leaderless += !has_leader;
         return;
     }
 
-    census->refusing += slot->refuses_appends;
+    bool stores = !slot->refuses_appends && has_majority_without(reports, slot, cannot_store);
+    if (slot->refuses_appends && slot->applied_index >= slot->last_index)
+        census->refusing++;
+    else if (!stores)
+        census->stuck++;
     census->under_replicated += slot->under_replicated;
-    for (uint32_t i = 0; slot->under_replicated && i < slot->replicas_count; i++)
+    for (uint32_t i = 0; stores && slot->under_replicated && i < slot->replicas_count; i++)
         if (slot->replicas[i].is_needed && slot->replicas[i].state != NODE_DOWN)
             count_need(census, slot->replicas[i].node);
 }
@@ -55,20 +97,12 @@ void summary_count_slot(struct slot_census *census, const struct reports *report
 /* A node is in the first of these conditions that applies. */
 enum condition { DOWN, SILENT, DEGRADED, UNREADY, READY, CONDITIONS };
 
-static bool has_alarm(const struct reported *reported, enum node_alarm_kind kind, bool is_active)
-{
-    for (uint32_t i = 0; reported->failure == NULL && i < reported->report.alarms_count; i++)
-        if (reported->report.alarms[i].kind == kind && reported->report.alarms[i].active == is_active)
-            return true;
-    return false;
-}
-
 static enum condition condition_of(const struct reports *reports, uint32_t index)
 {
     const struct reported *reported = &reports->nodes[index];
     if (reported->failure != NULL)
         return reports->cluster->peers[index].up ? SILENT : DOWN;
-    if (has_alarm(reported, NODE_ALARM_DEGRADED, /* is_active */ true))
+    if (find_alarm(reported, NODE_ALARM_DEGRADED, /* is_active */ true) != NULL)
         return DEGRADED;
     return reported->report.readiness.err == OK ? READY : UNREADY;
 }
@@ -138,8 +172,23 @@ static void add_node_clauses(struct buf *clauses, const struct reports *reports,
     }
 }
 
-/* Adds a clause with the kinds of alarms whose cause lasts (is_active) or has ended, if there are any. The alarm
- * `degraded` is left out, because it is a condition of its node. */
+static void add_disk_clause(struct buf *clauses, const struct reports *reports, enum disk disk)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < reports->count; i++)
+        count += disk_of(&reports->nodes[i]) == disk;
+    if (count == 0)
+        return;
+
+    buf_printf(begin_clause(clauses), "the disk%s of node%s ", plural_s(count), plural_s(count));
+    for (uint32_t i = 0, listed = 0; i < reports->count; i++)
+        if (disk_of(&reports->nodes[i]) == disk)
+            buf_printf(clauses, "%s%" PRIu64, list_separator(listed++, count), reports->nodes[i].node);
+    buf_printf(clauses, " %s %s", count == 1 ? "is" : "are", disk == DISK_FULL ? "full" : "nearly full");
+}
+
+/* Adds a clause with the kinds of alarms whose cause lasts (is_active) or has ended, if there are any. The alarms
+ * `degraded` and `nospace` are left out, because their clauses name the nodes. */
 static void add_alarm_clause(struct buf *clauses, const struct reports *reports, bool is_active)
 {
     const char *slugs[NODE_ALARM_KINDS];
@@ -147,8 +196,8 @@ static void add_alarm_clause(struct buf *clauses, const struct reports *reports,
     for (enum node_alarm_kind kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         bool is_raised = false;
         for (uint32_t i = 0; i < reports->count; i++)
-            is_raised |= has_alarm(&reports->nodes[i], kind, is_active);
-        if (is_raised && kind != NODE_ALARM_DEGRADED)
+            is_raised |= find_alarm(&reports->nodes[i], kind, is_active) != NULL;
+        if (is_raised && kind != NODE_ALARM_DEGRADED && kind != NODE_ALARM_NOSPACE)
             slugs[count++] = node_alarm_slug(kind);
     }
     if (count == 0)
@@ -183,6 +232,8 @@ static void add_faults(struct buf *clauses, const struct slot_census *slots, con
     for (uint32_t i = 0; i < reports->count; i++)
         counts[condition_of(reports, i)]++;
     add_node_clauses(clauses, reports, counts, slots);
+    add_disk_clause(clauses, reports, DISK_FULL);
+    add_disk_clause(clauses, reports, DISK_NEARLY_FULL);
 
     bool lacks_nodes = counts[DOWN] + counts[SILENT] > 0;
     if (slots->under_replicated > 0 && !lacks_nodes)
@@ -207,11 +258,14 @@ static bool append_service(struct buf *out, const struct slot_census *slots)
                    slots->leaderless + slots->silent, slots->total);
     else if (slots->leaderless > 0)
         buf_printf(out, "Partly serving: there is no leader in %u of %u slots.", slots->leaderless, slots->total);
+    else if (slots->stuck > 0)
+        buf_printf(out, "Partly serving: sends cannot be stored in %u of %u slots.", slots->stuck + slots->refusing,
+                   slots->total);
     else if (slots->refusing > 0)
         buf_printf(out, "Partly serving: sends are refused in %u of %u slots.", slots->refusing, slots->total);
     else
         buf_append_string(out, "Serving.");
-    return slots->total > 0 && slots->leaderless + slots->silent + slots->refusing == 0;
+    return slots->total > 0 && slots->leaderless + slots->silent + slots->stuck + slots->refusing == 0;
 }
 
 json_t *summary_of_cluster(const struct slot_census *slots, const struct reports *reports)

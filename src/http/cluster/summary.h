@@ -12,6 +12,7 @@ struct slot_census {
     uint32_t total, leaderless;
     uint32_t silent;           /* the slot has a leader, but that or a majority of the voters has not answered */
     uint32_t refusing;         /* its leader refuses sends */
+    uint32_t stuck;            /* sends wait in vain: no majority can store them, or earlier entries wait */
     uint32_t under_replicated; /* it has a leader, but a replica is missing, down or behind */
     /* For each node, the under-replicated slots that would lose their majority with it */
     struct node_need {

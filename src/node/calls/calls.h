@@ -52,6 +52,8 @@ bool route_to_leader(struct group *group, struct node_call *call);
 void route_postpone_or_fail(struct group *group, struct node_call *call, enum err err, const char *text);
 /* Carries out NODE_CALL_COMMAND: the leader proposes the command, and other nodes forward it to the leader. */
 void route_command(struct group *group, struct node_call *call);
+/* Whether this node leads the slot, and refuses every send for a reason that can last. Overload is none. */
+bool route_refuses_sends(const struct group *group);
 /* Carries out NODE_CALL_TRANSFER: hands the leadership of the slot to another node. */
 void route_transfer(struct group *group, struct node_call *call);
 /* Proposes a command that the leader creates itself, such as a delete for retention. Sets *ret_pos to its position

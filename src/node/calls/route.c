@@ -189,6 +189,17 @@ void route_command(struct group *group, struct node_call *call)
                                "the leader does not know the time: see its alarm clock_unconfirmed");
 }
 
+bool route_refuses_sends(const struct group *group)
+{
+    const struct node *node = group->node;
+    if (group->role != RAFT_LEADER)
+        return false;
+    if (node_rejection(node) != OK || atomic_load(&node->is_disputed) || !time_is_known(node))
+        return true;
+    bool has_log_to_replay = group->applied < MIN(group->last_at_start, group->last.index);
+    return has_log_to_replay || space_refuses_appends(group) || group->is_undecided || replica_is_halted(group);
+}
+
 /* Returns whether `peer` is more up to date than `other`. The applied index decides, because a node whose disk reads
  * hang still receives all entries, but does not apply them. The last entry that each is known to have received (match)
  * breaks a tie, and also caps its applied index. */

@@ -54,6 +54,7 @@ enum {
     JUMP_DIVISOR = 8,                 /* by more than this fraction of what was free after the last jump, */
     JUMP_MIN_BYTES = 1 << 20,         /* and by more than this */
     NOTICE_MS = 2500,                 /* in this time, all nodes on a disk measure it and report the result */
+    FULL_MB = 1,                      /* a full node reports no more, because its leaders may have other limits */
     LOST_BYTES = 64 << 10,            /* with less free space, the reserve is lost */
     BATCH_MARGIN_BYTES = 32 << 10,    /* for what a disk batch writes beyond the size of its entries and rows */
 };
@@ -131,6 +132,12 @@ static bool refuses(const struct node *node, enum refusal what)
 static uint64_t hard_limit_mb(const struct node *node)
 {
     return node->options.disk_hard_free_bytes >> 20;
+}
+
+/* A peer that reports less free space than this has a full disk. */
+static uint32_t peer_full_mb(const struct node *node)
+{
+    return (uint32_t)MIN(MAX(hard_limit_mb(node), (uint64_t)FULL_MB + 1), (uint64_t)UINT32_MAX);
 }
 
 /* Tells the store how much space its compactions must leave free. While the ballast exists, that is the hard limit,
@@ -229,7 +236,16 @@ bool space_refuses_appends(const struct group *group)
 {
     if (group->role != RAFT_LEADER)
         return false;
+
+    /* An append that no majority can store would wait until its deadline, and hold up the deletes behind it. */
+    if (raft_needs_full_disk(group->raft, peer_full_mb(group->node)))
+        return true;
     return space_is_low(group->node) || raft_is_disk_low(group->raft);
+}
+
+bool space_is_peer_full(const struct node *node, const struct raft_progress_status *peer)
+{
+    return peer->has_reported_disk && peer->disk_free_mb < peer_full_mb(node);
 }
 
 /* Whether a command can free space on this node: RAISE_FLOOR removes old delete records, and MEMBERS can move slots to
@@ -339,10 +355,12 @@ void space_explain(const struct group *group, struct why *why)
 
     /* List the voters whose disks are low, beginning with this node. */
     if (space_is_low(group->node))
-        append_node_space(&nodes, status.self, space_free_mb(group->node));
+        append_node_space(&nodes, status.self, atomic_load(&group->node->space->free_mb));
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        if (is_measured_voter(peer) && peer->disk_free_mb < low_mb)
+        if (is_measured_voter(peer) && space_is_peer_full(group->node, peer))
+            buf_printf(&nodes, "%sthe disk of node %" PRIu64 " is full", nodes.len > 0 ? ", " : "", peer->peer);
+        else if (is_measured_voter(peer) && peer->disk_free_mb < low_mb)
             append_node_space(&nodes, peer->peer, peer->disk_free_mb);
     }
 
@@ -375,7 +393,8 @@ uint64_t space_table_bytes(const struct node *node)
 
 uint32_t space_free_mb(const struct node *node)
 {
-    return atomic_load_explicit(&node->space->free_mb, memory_order_relaxed);
+    uint32_t mb = atomic_load_explicit(&node->space->free_mb, memory_order_relaxed);
+    return atomic_load(&node->space->level) >= SPACE_FULL ? MIN(mb, (uint32_t)FULL_MB) : mb;
 }
 
 uint32_t space_low_mb(const struct node_options *options)
@@ -672,8 +691,8 @@ static void report_full(struct node *node, const struct space_measurement *measu
     log_warn("node", "the disk is full, accepting no appends as a follower",
              "free_bytes=%" PRIu64 " spare_bytes=%" PRIu64, measured->free_bytes, measured->spare_bytes);
     alarm_raise(node, NODE_ALARM_NOSPACE,
-                "%" PRIu64 " MiB are free, less than the %" PRIu64
-                " MiB of storage.hard_free_bytes: this node refuses appends, also as a "
+                "%" PRIu64 " MiB are free, less than the %" PRIu64 " MiB of " NODE_HARD_LIMIT_OPTION
+                ": this node refuses appends, also as a "
                 "follower; deletes use the space of the ballast file",
                 measured->spare_bytes >> 20, hard_limit_mb(node));
 }

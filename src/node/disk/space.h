@@ -7,6 +7,7 @@
 #include "node/driver.h"
 
 struct group;
+struct raft_progress_status;
 
 /* The soft and the hard limit are the options storage.soft_free_bytes and storage.hard_free_bytes. */
 enum space_level {
@@ -63,13 +64,15 @@ bool space_notice_pause(struct node *node);
 
 bool space_is_low(const struct node *node); /* whether the level is SPACE_LOW or worse. Thread: any */
 /* Returns the space that this node can still use, in MiB, as it reports it to other members. None is left once the
- * reserve is exhausted. Until then it is spare_bytes, rounded up if that is less than 1 MiB. Thread: any */
+ * reserve is exhausted. Until then it is 1 MiB on a full disk, and otherwise spare_bytes, but no less. Thread: any */
 uint32_t space_free_mb(const struct node *node);
 uint64_t space_table_bytes(const struct node *node);       /* as last measured. Thread: any */
 uint32_t space_low_mb(const struct node_options *options); /* the soft limit in MiB, rounded up */
 
-/* Whether this node leads the slot, and refuses appends because its disk or most disks of the slot are low. */
+/* Whether this node leads the slot, and refuses appends because its disk or most disks of the slot are low, or because
+ * the majority would need a node whose disk is full. */
 bool space_refuses_appends(const struct group *group);
+bool space_is_peer_full(const struct node *node, const struct raft_progress_status *peer); /* by its last reply */
 /* Sets why to the error for space_refuses_appends: which disks are low, and what to do. */
 void space_explain(const struct group *group, struct why *why);
 /* Whether this node leads the slot, and refuses a client's encoded command for lack of space. */

@@ -7,9 +7,11 @@
 
 enum { NODES = 5 };
 
-/* A cluster as a text. `nodes` has a letter for each: . ready, D down, S silent, G degraded, U not ready, F with the
- * alarm nospace, P with a past alarm. `slots` has one for each slot: . well, L leaderless, S with a silent leader, R
- * refusing sends, M with a replica missing, or the digits of the nodes that it needs for its majority in [ ]. */
+/* A cluster as a text. `nodes` has a letter for each: . ready, D down, S silent, G degraded, U not ready, F with a
+ * full disk, N with a nearly full one, P with a past alarm. `slots` has one for each slot: . well, L leaderless, S with
+ * a silent leader, R refusing sends, W with entries that have waited for long, M with a replica missing, or the digits
+ * of the nodes that it needs for its majority in [ ]. In ( ) it has a letter for the replica of each node: . well,
+ * c gets a copy, d is down for the leader, u is unheard. */
 struct picture {
     const char *nodes, *slots;
     bool is_serving, is_healthy;
@@ -21,11 +23,18 @@ static void count_slots(const char *text, const struct reports *reports, struct 
     for (; *text != '\0'; text++) {
         char letter = *text;
         struct node_slot slot = {.leader = letter != 'L',
-                                 .refuses_appends = letter == 'R',
+                                 .refuses_appends = strchr("RW", letter) != NULL,
+                                 .last_index = letter == 'W',
                                  .under_replicated = strchr("M[", letter) != NULL};
         while (letter == '[' && *++text != ']')
             slot.replicas[slot.replicas_count++] =
                 (struct node_replica){.node = (node_id)(*text - '0'), .state = NODE_REPLICATE, .is_needed = true};
+        while (letter == '(' && *++text != ')') {
+            struct node_replica *replica = &slot.replicas[slot.replicas_count++];
+            *replica = (struct node_replica){.node = slot.replicas_count, .state = NODE_DOWN, .unheard = *text == 'u'};
+            if (strchr(".c", *text) != NULL)
+                replica->state = *text == 'c' ? NODE_FULL : NODE_REPLICATE;
+        }
         summary_count_slot(census, reports, &slot, /* is_leader_view */ strchr("LS", letter) == NULL);
     }
 }
@@ -34,7 +43,8 @@ static void check_summary(const struct picture *picture)
 {
     static struct node_cluster cluster = {.self = 1};
     static struct node_alarm degraded = {.kind = NODE_ALARM_DEGRADED, .active = true},
-                             full = {.kind = NODE_ALARM_NOSPACE, .active = true},
+                             low = {.kind = NODE_ALARM_NOSPACE, .active = true, .detail = "storage.soft_free_bytes"},
+                             full = {.kind = NODE_ALARM_NOSPACE, .active = true, .detail = "storage.hard_free_bytes"},
                              past = {.kind = NODE_ALARM_NODE_REPLACED};
     struct reported nodes[NODES];
     struct reports reports = {.cluster = &cluster, .nodes = nodes, .count = (uint32_t)strlen(picture->nodes)};
@@ -43,8 +53,9 @@ static void check_summary(const struct picture *picture)
         cluster.peers[i].up = letter != 'D';
         nodes[i] = (struct reported){.node = i + 1, .failure = strchr("DS", letter) != NULL ? "no answer" : NULL};
         nodes[i].report.readiness.err = strchr("UG", letter) != NULL ? ERR_UNREADY : OK;
-        nodes[i].report.alarms = letter == 'G' ? &degraded : letter == 'F' ? &full : &past;
-        nodes[i].report.alarms_count = strchr("GFP", letter) != NULL;
+        struct node_alarm *alarms['Z' + 1] = {['G'] = &degraded, ['F'] = &full, ['N'] = &low, ['P'] = &past};
+        nodes[i].report.alarms = alarms[(int)letter];
+        nodes[i].report.alarms_count = nodes[i].report.alarms != NULL;
     }
 
     struct slot_census census = {0};
@@ -74,8 +85,17 @@ START_TEST(each_fault_has_one_clause)
         {".GD", "..", true, false, "Serving. Node 3 is down; node 2 is degraded."},
         {".GU", "..", true, false, "Serving. Node 2 is degraded; node 3 is not ready."},
         {"...", "MM.", true, false, "Serving. A replica is missing or behind in 2 slots."},
-        {"..F", "..", true, false, "Serving. The alarm nospace is raised."},
-        {"FFF", "RR", false, false, "Partly serving: sends are refused in 2 of 2 slots. The alarm nospace is raised."},
+        {"..F", "(...)", true, false, "Serving. The disk of node 3 is full."},
+        {".ND", "(..d)", true, false, "Serving. Node 3 is down; the disk of node 2 is nearly full."},
+        {"FNF", "RR", false, false,
+         "Partly serving: sends are refused in 2 of 2 slots. The disks of nodes 1 and 3 are full; the disk of node 2 "
+         "is nearly full."},
+        {".FD", "(..d).", false, false,
+         "Partly serving: sends cannot be stored in 1 of 2 slots. Node 3 is down; the disk of node 2 is full."},
+        {"..D", "(.cd)R.", false, false, "Partly serving: sends cannot be stored in 2 of 3 slots. Node 3 is down."},
+        {"...", "(.dd).", false, false, "Partly serving: sends cannot be stored in 1 of 2 slots."},
+        {"...", "W.", false, false, "Partly serving: sends cannot be stored in 1 of 2 slots."},
+        {"...", "(.uu)", true, true, "Serving. All 3 nodes are healthy."},
         {"UUUDD", "L..", false, false, "Partly serving: there is no leader in 1 of 3 slots. Nodes 4 and 5 are down."},
         {"UDD", "LL", false, false, "Not serving: no slot has a leader. Node 1 cannot reach nodes 2 and 3."},
         {"UUU", "LL", false, false, "Not serving: no slot has a leader. Nodes 1, 2 and 3 are not ready."},

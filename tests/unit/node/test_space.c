@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The two limits of free disk space, and the ballast file. */
+#include <stdio.h>
+
 #include "helpers.h"
 #include "memdisk_internal.h"
 #include "node/disk/space.h"
 #include "node/health/alarm.h"
 #include "node/limits.h"
+#include "node/state/node_state.h"
 
 Suite *suite_space(void);
 
@@ -217,6 +220,108 @@ START_TEST(a_full_follower_accepts_deletes)
 }
 END_TEST
 
+static bool shows_refusal(struct world *world, node_id leader)
+{
+    struct node_slot view;
+    ck_assert(node_get_slot(world_node(world, leader), 0, &view));
+    return view.refuses_appends;
+}
+
+/* One follower has only free_bytes, and a hard limit of hard_bytes. Then the other one dies. */
+static void lose_follower_beside_full_one(uint64_t free_bytes, uint64_t hard_bytes)
+{
+    struct world *world = world_of(3, 5);
+    node_id leader = world_elect(world, 0), full = other_than(leader, leader), dead = other_than(leader, full);
+    struct node_options options = world_node(world, full)->options;
+    options.disk_hard_free_bytes = hard_bytes;
+    options.disk_soft_free_bytes = 5 * hard_bytes;
+    ck_assert_int_eq(node_tune(world_node(world, full), &options, NULL), OK);
+    leave(world, full, free_bytes);
+    world_run(world, 3000);
+    ck_assert(has_alarm(world, full, NODE_HARD_LIMIT_OPTION));
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    world_run(world, 1000);
+    ck_assert(!shows_refusal(world, leader));
+    ck_assert(!test_is_safe_to_stop(world, dead));
+    ck_assert(test_is_safe_to_stop(world, full));
+
+    world_crash(world, dead, MEMDISK_KEEP_ALL);
+    world_run(world, 2000);
+    ck_assert(shows_refusal(world, leader));
+    struct test_call call;
+    char words[64];
+    (void)snprintf(words, sizeof(words), "the disk of node %u is full", (unsigned)full);
+    ck_assert_int_eq(test_call_command(world, leader, &call, 0, test_append("c", "x", NULL), 5000), OK);
+    test_wait(world, &call, 10);
+    ck_assert_int_eq(call.call.err, ERR_DISK_FULL);
+    ck_assert_ptr_nonnull(strstr(call.call.why.text, words));
+    test_call_done(&call);
+
+    test_start(world, dead);
+    world_run(world, 3000);
+    ck_assert(!shows_refusal(world, leader));
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    world_free(world);
+}
+
+START_TEST(sends_that_need_a_full_disk_are_refused_at_once)
+{
+    lose_follower_beside_full_one(5 * MIB, 20 * MIB);
+    lose_follower_beside_full_one(500 * MIB, 900 * MIB); /* by the limits of the leader, it has much space */
+}
+END_TEST
+
+START_TEST(a_nearly_full_follower_still_makes_a_majority)
+{
+    struct world *world = world_of(3, 5);
+    node_id leader = world_elect(world, 0), low = other_than(leader, leader);
+    leave(world, low, 50 * MIB);
+    world_crash(world, other_than(leader, low), MEMDISK_KEEP_ALL);
+    world_run(world, 3000);
+    ck_assert(has_alarm(world, low, "soft_free_bytes") && !has_alarm(world, low, NODE_HARD_LIMIT_OPTION));
+    ck_assert(!shows_refusal(world, leader));
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    world_free(world);
+}
+END_TEST
+
+/* The followers answer heartbeats, and report enough space, but their disks hang. */
+START_TEST(a_slot_that_stores_nothing_shows_it_whatever_the_cause)
+{
+    struct world *world = world_of(3, 5);
+    node_id leader = world_elect(world, 0);
+    world_run(world, 10000);
+    for (node_id id = 1; id <= 3; id++)
+        world->machines[id].is_disk_stalled = id != leader;
+    ck_assert(!shows_refusal(world, leader));
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), ERR_OUTCOME_UNKNOWN);
+    ck_assert(shows_refusal(world, leader));
+
+    for (node_id id = 1; id <= 3; id++)
+        world->machines[id].is_disk_stalled = false;
+    world_run(world, 1000);
+    ck_assert(!shows_refusal(world, leader));
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_leader_without_the_time_shows_that_it_refuses_sends)
+{
+    struct world *world = world_of(3, 5);
+    for (node_id id = 1; id <= 3; id++) {
+        world_crash(world, id, MEMDISK_KEEP_ALL);
+        world->machines[id].wall_shift_ms = (int64_t)id * 3600000;
+    }
+    test_start(world, 1);
+    test_start(world, 2);
+    node_id leader = world_elect(world, 0);
+    world_run(world, 3000);
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), ERR_NO_LEADER);
+    ck_assert(shows_refusal(world, leader));
+    world_free(world);
+}
+END_TEST
+
 /* The ballast is used up: on the leader, or on a follower that it needs. */
 static void fill_with_deletes(bool is_leader_full)
 {
@@ -395,7 +500,7 @@ START_TEST(a_leader_stays_if_no_majority_has_room)
 }
 END_TEST
 
-/* Appends were proposed before the disk was full, followed by a delete. The follower accepts
+/* Appends were proposed before the leader knew that it needs the full disk, followed by a delete. The follower accepts
  * them. */
 START_TEST(a_full_follower_accepts_appends_that_need_it)
 {
@@ -404,9 +509,9 @@ START_TEST(a_full_follower_accepts_appends_that_need_it)
     node_id full = other_than(leader, leader);
     ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
     world_run(world, 3000); /* nothing is left to write */
-    world_crash(world, other_than(leader, full), MEMDISK_KEEP_ALL);
     leave(world, full, 0);
     world_run(world, 2000);
+    world_crash(world, other_than(leader, full), MEMDISK_KEEP_ALL); /* the leader does not know that yet */
     struct test_call append, delete;
     ck_assert_int_eq(test_call_command(world, leader, &append, 0, test_append("c", "y", NULL), 15000), OK);
     ck_assert_int_eq(test_call_command(world, leader, &delete, 0, test_delete("c", 1, 1), 15000), OK);
@@ -421,10 +526,12 @@ START_TEST(a_full_follower_accepts_appends_that_need_it)
 
     leave(world, full, 5 * MIB); /* the space of the ballast is used up too, so it accepts
                                   * nothing */
-    world_run(world, 6000);      /* it was needed until then */
+    test_start(world, other_than(leader, full));
+    world_run(world, 6000); /* it was needed until then */
+    world_crash(world, other_than(leader, full), MEMDISK_KEEP_ALL);
     ck_assert_int_eq(test_call_command(world, leader, &append, 0, test_append("c", "z", NULL), 10000), OK);
     test_wait(world, &append, 11000);
-    ck_assert_int_ne(append.call.err, OK);
+    ck_assert_int_eq(append.call.err, ERR_OUTCOME_UNKNOWN);
     test_call_done(&append);
     world_free(world);
 }
@@ -668,6 +775,8 @@ Suite *suite_space(void)
     return UNIT_SUITE(
         "space", 60, a_full_disk_frees_its_ballast, the_ballast_is_made_again_when_there_is_space,
         a_small_disk_has_no_ballast, a_full_follower_refuses_appends, a_full_follower_accepts_deletes,
+        sends_that_need_a_full_disk_are_refused_at_once, a_nearly_full_follower_still_makes_a_majority,
+        a_slot_that_stores_nothing_shows_it_whatever_the_cause, a_leader_without_the_time_shows_that_it_refuses_sends,
         a_full_follower_accepts_appends_that_need_it, consumers_and_jobs_do_not_fill_the_disk,
         deletes_leave_the_last_bytes, a_burst_does_not_fill_the_disk, a_leader_that_refuses_deletes_hands_over,
         a_leader_stays_if_no_majority_has_room, a_leader_with_room_refuses_what_the_others_cannot_take,
