@@ -7,8 +7,8 @@
 
 /* Sets of nodes have one bit for each id. */
 struct copies {
-    uint64_t ever_voters[4]; /* by slot */
-    uint64_t saved_keys;     /* of an operator who saves them whenever no change is running */
+    uint64_t ever_voters[16]; /* by slot */
+    uint64_t saved_keys;      /* of an operator who saves them whenever no change is running */
 };
 
 /* I122 and I123. Call it after each turn. */

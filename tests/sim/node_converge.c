@@ -20,7 +20,8 @@ enum {
     STUCK_MS = 40000,
     DAY_MS = 24 * 3600 * 1000,
     OUTLAST_DAYS = NODE_PROVEN_KEEP_MS / DAY_MS + 1,
-    OUTLAST_ROUNDS = 3, /* for the purge, for the client, and for the pause between two polls */
+    OUTLAST_POLL_MS = 1800000, /* the longest pause between two polls */
+    OUTLAST_ROUNDS = 3,        /* for the purge, for the client, and for the pause between two polls */
     SEND_EACH_TICKS = 5,
     STAY_TICKS = 40,  /* for this long, a replica that has caught up must need only the log */
     ANSWER_MS = 40000 /* longer than any open deadline */
@@ -560,8 +561,30 @@ enum step verb_quiet(struct world *world, const struct words *words)
     return step;
 }
 
-/* outlast. A certificate waits for a purge, and then for its client. Each wait ends within OUTLAST_DAYS, so this check
- * need not know which job waits for what, or in which slot. A node that has lost its disk may never confirm a purge. */
+static bool does_any_slot_lack_proof(struct world *world)
+{
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        if (world_leader(world, slot) == 0 || lacks_proof(&world->machines[world_leader(world, slot)], slot))
+            return true;
+    return false;
+}
+
+/* Lets one wait of a certificate end. Its client gets at most the retention of delete records. If that is short, no
+ * more time passes than a purge or a poll needs, because days would hide a record that stays for days. */
+static enum step outlast_one_wait(struct world *world)
+{
+    uint64_t retention_ms = world->options.node.delete_log_retention_ms;
+    if (retention_ms >= DAY_MS)
+        return wait_days(world, OUTLAST_DAYS);
+    if (does_any_slot_lack_proof(world))
+        return wait_days(world, world->options.node.erase_deadline_ms / DAY_MS + 1);
+
+    world_advance(world, (retention_ms + OUTLAST_POLL_MS) * 1000);
+    return world_run(world, NOTICE_MS) ? wait_idle(world, CONVERGE_TICKS) : STEP_FAILED;
+}
+
+/* outlast. A certificate waits for a purge, and then for its client. Each round ends one wait, so this check need not
+ * know which job waits for what, or in which slot. A node that has lost its disk may never confirm a purge. */
 enum step verb_outlast(struct world *world, const struct words *words)
 {
     (void)words;
@@ -573,12 +596,14 @@ enum step verb_outlast(struct world *world, const struct words *words)
             return STEP_NOTHING;
 
     struct why why = {0};
+    uint64_t began_us = world->now_us;
     enum step step = world_heal_all(world) ? wait_idle(world, CONVERGE_TICKS) : STEP_FAILED;
     for (int round = 0; step == STEP_OK && keeps_old_delete_records(world, due_to, &why); round++) {
         if (round == OUTLAST_ROUNDS)
-            return step_fail(world, "%s, also after %d days", why.text, OUTLAST_ROUNDS * OUTLAST_DAYS);
+            return step_fail(world, "%s, also after %llu hours", why.text,
+                             LLU((world->now_us - began_us) / 3600000000));
         tally_add(&world->sim->events, "OUTLASTED", 1);
-        step = wait_days(world, OUTLAST_DAYS);
+        step = outlast_one_wait(world);
         if (step == STEP_OK && !world_run(world, 2 * NODE_COLLECT_INTERVAL_MS))
             return STEP_FAILED;
     }

@@ -36,6 +36,8 @@ enum step wait_all_equal(struct world *world, uint64_t within_ticks);
 enum step world_converge(struct world *world, uint64_t within_ticks);
 /* Ends all faults, then lets weeks pass: no certificate keeps an old delete record for ever. */
 enum step verb_outlast(struct world *world, const struct words *words);
+/* Whether the slot has a job or an erasure without a proof. (node_progress.c) */
+bool lacks_proof(struct machine *machine, slot_id slot);
 /* I54, and says why. A record that a certificate can keep counts only up to due_to[slot]. (node_progress.c) */
 bool keeps_old_delete_records(struct world *world, const raft_index due_to[WORLD_SLOTS_MAX], struct why *why);
 

@@ -89,8 +89,7 @@ static bool has_late_disk(struct machine *machine, struct why *why)
     return false;
 }
 
-/* Whether the slot has a job or an erasure without a proof. */
-static bool lacks_proof(struct machine *machine, slot_id slot)
+bool lacks_proof(struct machine *machine, slot_id slot)
 {
     const struct msg_awaited_query query = {.slot = slot, .max_index = UINT64_MAX};
     struct msg_awaited found;

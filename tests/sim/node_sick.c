@@ -306,8 +306,10 @@ enum step verb_sick(struct world *world, const struct words *words)
 
 enum {
     HOT_MS = 12000,
+    HOT_WITH_LAG_MS = 16000, /* the reports over the late link need some seconds to expire */
     CLIENTS = 4,
-    UPLINK_BYTES_PER_MS = 6250, /* 50 Mbit/s, the slowest link for which docs/limits.md promises this */
+    UPLINK_MBIT = 50,    /* the slowest link for which docs/limits.md promises this with any traffic */
+    LAG_GROWS_MS = 2000, /* see delay_one_follower */
     CPU_US_PER_BYTE = 2,
     QUOTA_US_PER_MS = 200,
     QUOTA_SAVED_US = 40000, /* a machine saves no more of the quota that it has not used */
@@ -320,6 +322,7 @@ struct load {
     enum resource resource;
     node_id node; /* that gets the sends */
     uint64_t channel;
+    uint64_t mbit, lag_ms;                  /* of the network */
     const struct op *sends[CLIENTS];        /* the last one of each client */
     uint64_t quota_us[WORLD_NODES_MAX + 1]; /* a machine stands still while it has used more CPU time than this */
 };
@@ -355,7 +358,7 @@ static void limit_machines(struct world *world, struct load *load)
             continue;
 
         if (load->resource == NETWORK) {
-            machine->uplink_bytes_per_ms = UPLINK_BYTES_PER_MS;
+            machine->uplink_bytes_per_ms = load->mbit * 1000 / 8;
         } else if (load->resource == CPU) {
             machine->cpu_us_per_byte = CPU_US_PER_BYTE;
             load->quota_us[id] = MIN(load->quota_us[id] + STEP_MS * QUOTA_US_PER_MS, machine->cpu_us + QUOTA_SAVED_US);
@@ -369,15 +372,47 @@ static void limit_machines(struct world *world, struct load *load)
     }
 }
 
+/* Returns how many slots `follower` leads of which `leader` has no replica, and so learns only from reports. */
+static uint32_t count_reported(struct world *world, node_id leader, node_id follower)
+{
+    uint32_t ret = 0;
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        if (world_leader(world, slot) == follower)
+            ret += !raft_is_voter(node_group_raft(world_node(world, follower), slot), leader);
+    return ret;
+}
+
+/* TCP does not share a full link evenly. One follower commits the entries, and sets the pace. The connection to another
+ * one gets less, so its queue grows, and all that the leader sends to that node is late. That hits the follower whose
+ * reports matter most. `ms` is the age of the load. */
+static void delay_one_follower(struct world *world, const struct load *load, uint64_t ms)
+{
+    node_id leader = load->sends[0] == NULL ? 0 : world_leader(world, load->sends[0]->slot);
+    if (load->lag_ms == 0 || leader == 0)
+        return;
+
+    struct raft_status status;
+    node_group_status(world_node(world, leader), load->sends[0]->slot, &status);
+    node_id follower = 0;
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        node_id id = status.peers[i].peer;
+        if (follower == 0 || count_reported(world, leader, id) > count_reported(world, leader, follower))
+            follower = id;
+    }
+    world->delay_ms[leader][follower] = load->lag_ms * MIN(ms, (uint64_t)LAG_GROWS_MS) / LAG_GROWS_MS;
+}
+
 /* Runs the load, and goes on until all its samples are forgotten: they must not outlive the memory of the work. */
 static bool run_hot(struct world *world, struct load *load)
 {
     const struct sickness none = {0};
-    for (uint64_t ms = 0; ms < HOT_MS + NOTICE_MS; ms += STEP_MS) {
-        if (ms < HOT_MS) {
+    uint64_t hot_ms = load->lag_ms != 0 ? HOT_WITH_LAG_MS : HOT_MS;
+    for (uint64_t ms = 0; ms < hot_ms + NOTICE_MS; ms += STEP_MS) {
+        if (ms < hot_ms) {
             limit_machines(world, load);
+            delay_one_follower(world, load, ms);
             send_next(world, load);
-        } else if (ms == HOT_MS && !world_heal_all(world)) {
+        } else if (ms == hot_ms && !world_heal_all(world)) {
             return false;
         }
         if (!world_run(world, STEP_MS))
@@ -396,7 +431,10 @@ static bool run_hot(struct world *world, struct load *load)
 enum step verb_hot(struct world *world, const struct words *words)
 {
     static const char *const names[RESOURCES] = {[NETWORK] = "network", [CPU] = "cpu", [DISK] = "disk"};
-    struct load load = {.node = words_number(words, "at", 1), .channel = words_number(words, "channel", 0)};
+    struct load load = {.node = words_number(words, "at", 1),
+                        .channel = words_number(words, "channel", 0),
+                        .mbit = words_number(words, "mbit", UPLINK_MBIT),
+                        .lag_ms = words_number(words, "lag", 0)};
     while (words->words_count >= 2 && load.resource < RESOURCES && strcmp(words->word[1], names[load.resource]) != 0)
         load.resource++;
     if (words->words_count < 2 || load.resource == RESOURCES || load.node == 0 || load.node > world->nodes)

@@ -11,7 +11,7 @@
 #include "world.h"
 #include "wire/level.h"
 
-enum { WORLD_SLOTS_MAX = 4 };
+enum { WORLD_SLOTS_MAX = 16 };
 
 /* Promises of a node for one slot. It must remember them after a restart (I7). */
 struct told {

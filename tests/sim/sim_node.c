@@ -9,13 +9,14 @@
 #include "node_sim.h"
 #include "simulate.h"
 
-enum { CHANNELS = 5, KINDS_MAX = 40, MIB = 1 << 20 };
+enum { CHANNELS = 5, KINDS_MAX = 40, MIB = 1 << 20, WIDE_ONE_OF = 47 };
 
 struct drawn {
     unsigned nodes, founders, slots, seq_guess, numbers; /* nodes: including those that may join */
     bool has_network, has_cuts, has_crashes, has_writes, has_slow, has_clocks, has_single_steps;
     bool has_log_limits, has_forget, has_reads, has_members, has_damage, has_versions, has_restores;
     bool has_full_disks, has_stuck_slot, has_slow_reads, has_expiry;
+    bool is_wide;    /* see draw_wide_cluster */
     unsigned spares; /* of the nodes: they take the place of those that lose their volumes */
     unsigned loss, dup, reorder, delay;
 };
@@ -81,6 +82,14 @@ static void draw_slow_reads(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, "%s %u reads=1\n", one_in(rng, 3) ? "stall" : "unstall", node);
 }
 
+/* More nodes than replicas, and enough slots for the balancer to care. Each node then knows some leaders only from
+ * reports. Such a seed has no faults, and ends with a hot channel on a narrow link. */
+static void draw_wide_cluster(struct rng *rng, struct buf *line, struct drawn *d, unsigned seed)
+{
+    *d = (struct drawn){.nodes = 5, .founders = 5, .slots = (unsigned)rng_between(rng, 11, 16), .is_wide = true};
+    buf_printf(line, "cluster voters=1,2,3,4,5 on=node slots=%u seed=%u members=1 replicas=3\n", d->slots, seed);
+}
+
 static void draw_cluster(struct rng *rng, struct buf *line, void *state)
 {
     struct drawn *d = state;
@@ -95,10 +104,15 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
     d->spares = d->has_members && d->founders > 2 && one_in(rng, 2) ? MIN(WORLD_NODES_MAX - d->nodes, 3u) : 0;
     d->nodes += d->spares;
     draw_faults(rng, d);
+    unsigned seed = (unsigned)rng_below(rng, 1000000);
+    if (seed % WIDE_ONE_OF == 0) {
+        draw_wide_cluster(rng, line, d, seed);
+        return;
+    }
+
     buf_append_string(line, "cluster voters=");
     for (unsigned i = 1; i <= d->founders; i++)
         buf_printf(line, "%s%u", i > 1 ? "," : "", i);
-    unsigned seed = (unsigned)rng_below(rng, 1000000);
     d->has_slow_reads = seed % 3 == 0;
     d->has_expiry = d->has_clocks || seed % 5 < 2;
     buf_printf(line, " on=node slots=%u seed=%u", d->slots, seed);
@@ -1034,12 +1048,31 @@ static void draw_sickness(struct rng *rng, struct buf *line, const struct drawn 
     }
 }
 
+/* The hot channel is mostly in slot 0, whose leader collects the reports of who leads. They are then late too. */
+static void draw_narrow_link(struct rng *rng, struct buf *line, const struct drawn *d)
+{
+    unsigned node = any_node(rng, d), channel = (unsigned)rng_below(rng, 1000);
+    for (bool is_any_slot = one_in(rng, 4); !is_any_slot; channel++) {
+        char id[16];
+        (void)snprintf(id, sizeof(id), "hot%u", channel);
+        if (channel_slot((struct channel){2, bytes_of_string(id)}, d->slots) == 0)
+            break;
+    }
+    buf_printf(line, "hot network at=%u channel=%u mbit=30 lag=%u\n", node, channel,
+               (unsigned)rng_between(rng, 2000, 2500));
+}
+
 /* Half of the seeds end their faults without a request, the others under requests. Some have a last fault before: a
  * slot without a majority, two damaged replicas, a wrong data directory, or a node that returns.
  * Some end with a sick node, a check of the replicas, or full disks. */
 static void draw_last(struct rng *rng, struct buf *line, void *state)
 {
     struct drawn *d = state;
+    if (d->is_wide) {
+        draw_narrow_link(rng, line, d);
+        return;
+    }
+
     bool is_quiet = one_in(rng, 2);
     if (!is_quiet)
         draw_serve(rng, line, state);
@@ -1071,6 +1104,9 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
 {
     const struct drawn *d = state;
     (void)step;
+    if (d->is_wide)
+        return;
+
     const struct choice choices[] = {
         {22, draw_run},
         {d->has_single_steps ? 30 : 0, draw_step},
