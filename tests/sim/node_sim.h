@@ -75,6 +75,7 @@ struct history {
     bool has_led_alone;             /* it has been the only voter of a slot */
     bool has_bad_block;             /* a block of a table went bad, and its slots are not healed yet */
     bool has_trusted_time;          /* node_time.c: its brake has a time to compare with */
+    bool has_expired;               /* node_time.c: things could expire at some time since its start */
     unsigned turns_without_alarm;
     struct fill fill;
     struct damage *damage;  /* owned; NULL: nothing that can be undone */
@@ -97,6 +98,7 @@ struct sim {
      * Stay set. */
     bool has_wrong_stamps, has_wrong_ages;
     uint64_t trusted_ms;           /* the latest time at which things could expire, or which the operator has trusted */
+    uint64_t trusted_us;           /* when it last rose */
     bool has_skewed_stamps;        /* the boot clock of a member has had the wrong speed */
     bool has_slowed_reads;         /* some node has had slow reads */
     node_id audit_victim;          /* has lost a row, and no check has begun yet; 0: none */

@@ -12,7 +12,9 @@
 
 enum {
     HEARD_MS = 11200, /* an answer counts for 10 s, and a node judges every 1,137 ms */
-    JUMP_MS = 7 * 86400000,
+    JUMP_MS = 3600000,
+    OFF_MS = 7 * 86400000, /* the jump that a node may accept at its start */
+    FASTEST_RATE = 2,      /* of a boot clock */
     AGREE_SECONDS = 45
 };
 
@@ -35,6 +37,14 @@ static bool has_heard_majority(const struct machine *machine, uint64_t within_ms
     return heard * 2 > machine->world->nodes;
 }
 
+static void raise_trusted(struct world *world, uint64_t time_ms)
+{
+    if (time_ms > world->sim->trusted_ms) {
+        world->sim->trusted_ms = time_ms;
+        world->sim->trusted_us = world->now_us;
+    }
+}
+
 void check_time(struct machine *machine)
 {
     struct world *world = machine->world;
@@ -46,10 +56,13 @@ void check_time(struct machine *machine)
         if (expiry_ms != 0 && !has_heard_majority(machine, HEARD_MS))
             world_fail(world, "I85: node %llu lets things expire without a majority", LLU(machine->id));
     }
-    if (machine->history->has_trusted_time && expiry_ms > world->sim->trusted_ms + JUMP_MS + HEARD_MS)
+    uint64_t passed_ms = FASTEST_RATE * (world->now_us - world->sim->trusted_us) / 1000;
+    uint64_t jump_ms = machine->history->has_expired ? JUMP_MS : OFF_MS;
+    if (machine->history->has_trusted_time && expiry_ms > world->sim->trusted_ms + passed_ms + jump_ms + HEARD_MS)
         world_fail(world, "I86: node %llu lets things expire after a jump", LLU(machine->id));
-    world->sim->trusted_ms = MAX(world->sim->trusted_ms, expiry_ms);
+    raise_trusted(world, expiry_ms);
     machine->history->has_trusted_time |= expiry_ms != 0;
+    machine->history->has_expired |= expiry_ms != 0;
     if ((is_known && expiry_ms != 0) || node_history(machine->node) == 0)
         return;
     if (!has_alarm(machine, NODE_ALARM_CLOCK_UNCONFIRMED) && !has_alarm(machine, NODE_ALARM_CLOCK_JUMPED) &&
@@ -64,6 +77,7 @@ void check_time_restarted(struct machine *machine)
     store_value_init(&value);
     machine->history->has_trusted_time =
         store_get_slot_value(machine->store, NULL, 0, STORE_SLOT_TIME, &value, &bytes) == OK;
+    machine->history->has_expired = false;
     machine->history->turns_without_alarm = 0;
     store_value_done(&value);
 }
@@ -74,7 +88,7 @@ static bool trust(struct machine *machine)
     if (node_clear_alarm(machine->node, NODE_ALARM_CLOCK_JUMPED, NULL) != OK)
         return false;
     machine->history->has_trusted_time = false; /* so its next time is taken as it is */
-    sim->trusted_ms = MAX(sim->trusted_ms, node_time_ms(machine->node));
+    raise_trusted(machine->world, node_time_ms(machine->node));
     tally_add(&sim->events, "JUMP_TRUSTED", 1);
     return true;
 }

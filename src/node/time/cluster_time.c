@@ -9,10 +9,13 @@
  *    forward step is pending, the node proposes nothing: its machine may have been suspended, and messages with the
  *    old time would expire early.
  * 3. Data expires only while a majority confirms the time.
- * 4. The *brake*: nothing expires while the time is more than TIME_JUMP_MS ahead of the *trusted time*. The trusted
- *    time is the last time at which expiry was allowed, on this node or on a member that replies. When an operator
- *    clears the alarm clock_jumped, the current time becomes the trusted time. A new or restored cluster has no trusted
- *    time, and so no brake.
+ * 4. The *brake*: nothing expires while the time is more than TIME_JUMP_MS ahead of the *trusted time*. That advances
+ *    only with the boot clock, so steps add up. A node takes over the latest trusted time of the members that reply.
+ *    The current time becomes the trusted time in three cases:
+ *    - The cluster is new. A restored one begins with the time of its sources.
+ *    - An operator clears the alarm clock_jumped.
+ *    - The cluster may have been off, for at most TIME_OFF_MS: this node has just started, it was not braked when it
+ *      stopped, and no member has a later trusted time.
  * 5. A slot's leader proposes its writes and its expiry. So a node that has lacked the clocks of a majority for
  *    TIME_LACK_MS leads only if no other node can.
  *
@@ -33,8 +36,11 @@
 
 enum {
     TIME_STEP_MS = 5000, /* clocks that differ by at most this much agree */
-    TIME_DAY_MS = 86400000,
-    TIME_JUMP_MS = 7 * TIME_DAY_MS,
+    TIME_HOUR_MS = 3600000,
+    TIME_DAY_MS = 24 * TIME_HOUR_MS,
+    TIME_JUMP_MS = TIME_HOUR_MS,
+    TIME_OFF_MS = 7 * TIME_DAY_MS,
+    TIME_DRIFT_DIVISOR = 1000, /* the boot clock may be slow by one part in this many */
     /* The interval at which clocks are exchanged. The frames also serve as pings (health/health.c). With a round number
      * they could miss every pause of a peer that pauses regularly, as under a quota of processor time. */
     TIME_ASK_MS = 1137,
@@ -53,7 +59,13 @@ struct cluster_time {
     int64_t step_offset_ms;         /* rule 2: the offset that the majority reported last */
     uint64_t step_since_ms;         /* rule 2: boot clock when the pending step began; 0: none is pending */
     uint64_t trusted_ms, stored_ms; /* rule 4: the trusted time, and its value on disk; 0: none */
+    uint64_t
+        advanced_ms; /* rule 4: boot clock when trusted_ms last advanced; 0: nothing could expire since the start */
+    uint64_t confirmed_ms; /* rule 4: boot clock when a majority first agreed */
     bool is_braked;
+    /* Rule 4: a node has watched the clocks since the trusted time, so the cluster was not just off. That is stored while
+     * the node is braked. */
+    bool is_watched, is_stored_as_watched;
     uint64_t lack_since_ms; /* rule 5: boot clock when the node first found that it lacks the time; 0: it has it */
     /* Times of the boot clock. asked_ms: when the members' clocks were last requested. joined_ms: since when this
      * process has been in a cluster */
@@ -232,6 +244,8 @@ static bool follow_majority(struct node *node, const struct poll *poll)
         /* Correct only half of a small difference, to smooth errors of measurement. */
         atomic_store(&node->clock.offset_ms, offset_ms + ahead_ms / 2);
     }
+    if (is_confirmed && !time->was_ever_confirmed)
+        time->confirmed_ms = boot_now(node);
     time->was_ever_confirmed |= is_confirmed;
 
     /* While a forward step is pending, this node's time may be behind, so it must not timestamp commands. */
@@ -240,29 +254,71 @@ static bool follow_majority(struct node *node, const struct poll *poll)
     return is_confirmed;
 }
 
+/* Advances the trusted time by what has passed on the boot clock. After a step back it waits for the time instead, so
+ * that a prompt correction of that step is no jump. */
+static void advance_trusted(struct node *node, uint64_t now_ms)
+{
+    struct cluster_time *time = node->time;
+    if (time->advanced_ms == 0)
+        return;
+
+    uint64_t boot_ms = boot_now(node), passed_ms = boot_ms - time->advanced_ms;
+    time->advanced_ms = boot_ms;
+    if (time->trusted_ms < now_ms)
+        time->trusted_ms = MIN(now_ms, time->trusted_ms + passed_ms + passed_ms / TIME_DRIFT_DIVISOR);
+}
+
+static void raise_jump_alarm(struct node *node, uint64_t ahead_ms)
+{
+    bool has_days = ahead_ms >= 2 * TIME_DAY_MS;
+    uint64_t unit_ms = has_days ? TIME_DAY_MS : 60000;
+    log_warn("node", "the time has jumped ahead, nothing expires until the alarm is cleared", "ahead_ms=%" PRIu64,
+             ahead_ms);
+    alarm_raise(node, NODE_ALARM_CLOCK_JUMPED,
+                "nothing expires, because the time has jumped ahead by %" PRIu64 " %s: correct the clocks if they "
+                "are wrong, otherwise run 'lethectl alarm clear %" PRIu64 "-clock_jumped'",
+                (ahead_ms + unit_ms / 2) / unit_ms, has_days ? "days" : "minutes", (uint64_t)node->options.id);
+}
+
 /* Sets or releases the brake (rule 4). Call it only while a majority confirms the time. */
 static void update_brake(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
     uint64_t now_ms = node_time_ms(node);
-    bool has_jumped = poll->trusted_ms != 0 && now_ms > poll->trusted_ms + TIME_JUMP_MS;
+    time->is_watched |= poll->trusted_ms > time->trusted_ms;
+    advance_trusted(node, now_ms);
 
-    if (has_jumped && !time->is_braked) {
-        uint64_t days = (now_ms - poll->trusted_ms) / TIME_DAY_MS;
-        log_warn("node", "the time has jumped ahead, nothing expires until the alarm is cleared", "days=%" PRIu64,
-                 days);
-        alarm_raise(node, NODE_ALARM_CLOCK_JUMPED,
-                    "nothing expires, because the time has jumped ahead by %" PRIu64
-                    " days: correct the clocks if they "
-                    "are wrong, otherwise run 'lethectl alarm clear %" PRIu64 "-clock_jumped'",
-                    days, (uint64_t)node->options.id);
-    } else if (!has_jumped && time->is_braked) {
+    /* A trusted time in the far future would disable the brake. */
+    time->trusted_ms = MIN(MAX(time->trusted_ms, poll->trusted_ms), now_ms + TIME_OFF_MS);
+    if (time->trusted_ms == 0 || (!time->is_watched && now_ms <= time->trusted_ms + TIME_OFF_MS))
+        time->trusted_ms = MAX(time->trusted_ms, now_ms);
+
+    bool has_jumped = now_ms > time->trusted_ms + TIME_JUMP_MS;
+    if (has_jumped && !time->is_braked)
+        raise_jump_alarm(node, now_ms - time->trusted_ms);
+    else if (!has_jumped && time->is_braked)
         alarm_end(node, NODE_ALARM_CLOCK_JUMPED);
-    }
 
-    /* After a jump, keep the trusted time from before the jump. Otherwise the next call would release the brake. */
     time->is_braked = has_jumped;
-    time->trusted_ms = has_jumped ? poll->trusted_ms : now_ms;
+    if (!has_jumped) {
+        time->is_watched = true;
+        time->advanced_ms = boot_now(node);
+    }
+}
+
+/* Whether a node that has just started should wait before it judges a time that is far ahead (rule 4). A silent member
+ * may have a later trusted time. A member that has one may be waiting likewise, and then find that the cluster was
+ * off. */
+static bool awaits_other_members(const struct node *node, const struct poll *poll)
+{
+    const struct cluster_time *time = node->time;
+    if (time->is_watched || poll->trusted_ms == 0 || node_time_ms(node) <= poll->trusted_ms + TIME_JUMP_MS)
+        return false;
+
+    uint64_t waited_ms = boot_now(node) - time->confirmed_ms;
+    if (poll->trusted_ms > time->trusted_ms)
+        return waited_ms < 2 * TIME_FRESH_MS;
+    return poll->heard_count < poll->members_count && waited_ms < TIME_FRESH_MS;
 }
 
 /* Sets node->clock.is_lacking while this node has been without the time of a majority for TIME_LACK_MS (rule 5), and
@@ -283,23 +339,29 @@ static void update_is_lacking(struct node *node, const struct poll *poll)
     disk_report(node);
 }
 
-/* Stores the trusted time if it has changed by TIME_STORE_MS, so that the brake also works after a restart. */
+/* Stores the trusted time if it has changed by TIME_STORE_MS, so that the brake also works after a restart. A byte
+ * follows it while the brake must hold however short the jump was. 0.1.0 ignores that byte. */
 static void store_trusted(struct node *node)
 {
     struct cluster_time *time = node->time;
-    if (llabs((int64_t)time->trusted_ms - (int64_t)time->stored_ms) < TIME_STORE_MS)
+    bool is_watched = time->is_watched && (time->is_braked || time->advanced_ms == 0);
+    if (llabs((int64_t)time->trusted_ms - (int64_t)time->stored_ms) < TIME_STORE_MS &&
+        is_watched == time->is_stored_as_watched)
         return;
     if (space_refuses_upkeep(node)) /* a restart then finds an old time, as if the node had been down */
         return;
 
     struct buf value = BUF_INIT;
     buf_put_le64(&value, time->trusted_ms);
+    if (is_watched)
+        buf_put_u8(&value, 1);
 
     store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_TIME, buf_bytes(&value));
     disk_want_sync(node);
     buf_done(&value);
 
     time->stored_ms = time->trusted_ms;
+    time->is_stored_as_watched = is_watched;
 }
 
 /* Raises or ends two alarms: clock_unconfirmed while no majority confirms the time, and clock_wrong while this
@@ -354,6 +416,9 @@ static void apply_rules(struct node *node)
      * time. The wait ends TIME_FRESH_MS after this node has started or joined. */
     bool may_learn_trusted = poll.trusted_ms == 0 && poll.heard_count < poll.members_count;
     if (may_learn_trusted && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
+        is_confirmed = false;
+
+    if (is_confirmed && awaits_other_members(node, &poll))
         is_confirmed = false;
 
     if (is_confirmed)
@@ -432,6 +497,7 @@ enum err time_boot(struct node *node, struct why *why)
         struct reader reader = reader_of(bytes);
         uint64_t stored_ms = reader_le64(&reader);
         node->time->trusted_ms = node->time->stored_ms = MIN(stored_ms, TIME_MAX_MS);
+        node->time->is_watched = node->time->is_stored_as_watched = reader_left(&reader) > 0;
     }
     store_value_done(&value);
 

@@ -29,6 +29,7 @@
 #include "node/calls/calls.h"
 #include "node/disk/background.h"
 #include "node/disk/disk.h"
+#include "node/health/alarm.h"
 #include "node/health/fail.h"
 #include "node/limits.h"
 #include "node/state/clock.h"
@@ -640,7 +641,8 @@ void expiry_each_second(struct node *node)
         /* End the wait of reads after a restore if it could last forever: another voter may lead the slot, or expiry is
          * blocked. Until the cluster begins, a slot has no voter at all. */
         bool has_other_voters = node_history(node) != 0 && !group_is_only_voter(group);
-        if (has_other_voters || schedule->blocked.blocked_by != NULL)
+        bool is_blocked = schedule->blocked.blocked_by != NULL || alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED);
+        if (has_other_voters || is_blocked)
             end_restore_wait(group);
     }
 

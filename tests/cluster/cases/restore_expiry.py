@@ -1,19 +1,45 @@
 # SPDX-License-Identifier: Apache-2.0
 """Rules change after a backup, and messages expire while the cluster is gone. The restored node has the rules of the
-differential in every slot, and its first read shows no message that is due."""
+differential in every slot, and its first read shows no message that is due. With a clock that is a year ahead, it
+deletes nothing until the operator confirms the time."""
 import time
 
-from tests.lib import equal, retry, wait_until
+from tests.lib import PATIENCE, equal, retry, stays, wait_until
 from tests.lib.members import ask
+from tests.lib.preload import Preload
 from tests.lib.rescue import back_up, back_up_since, restore
 
 TITLE = "a restore has the newest rules, and deletes what is due before the first read"
-CI_SECONDS = 3
-SECONDS = 3
+CI_SECONDS = 6
+SECONDS = 6
 CHANNELS = 20
 
 
+def restore_a_year_later(context):
+    node = context.single(slot_count=4)[1].start().wait_ready()
+    for i in range(CHANNELS):
+        for ttl in ({}, {"ttl": "90d"}):
+            node.ask("POST", f"/v1/channels/2/c{i}/messages", {"payload": "x", **ttl}, expect=201)
+    backup = back_up(context, [node], "quarter")
+    node.stop()
+
+    node = restore(context, "ahead", [backup], 4)
+    clock = Preload(node)
+    clock.clock(365 * 86400)
+    node.start(clock.wrapper).wait_ready()
+
+    def count():
+        return node.insist("POST", "/v1/messages:count", {"channel_type": 2}, expect=200).json["message_count"]
+
+    stays(lambda: count() == 2 * CHANNELS, 2, "nothing expires")
+    equal([alarm["kind"] for alarm in node.alarms() if alarm["kind"].startswith("clock")], ["clock_jumped"])
+    node.ask("POST", "/v1/alarms/1-clock_jumped:clear", {}, expect=200)
+    wait_until(lambda: count() == CHANNELS, PATIENCE, "the ttl has ended")
+    node.stop()
+
+
 def run(context):
+    restore_a_year_later(context)
     node = context.single(slot_count=4)[1].start().wait_ready(60)
     ask(node, "PUT", "/v1/retention/lifted", {"channel_type": 2, "max_messages": 2}, 200)
     sent = ask(

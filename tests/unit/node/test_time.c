@@ -100,7 +100,6 @@ START_TEST(a_frozen_machine_proposes_nothing_with_its_old_time)
     world_run(world, 15000);
     world_advance(world, 30 * DAY_MS * 1000);
     world_run(world, 15000);
-    ck_assert_int_eq(node_clear_alarm(world_node(world, 1), NODE_ALARM_CLOCK_JUMPED, NULL), OK);
     machine->is_paused = false;
     machine->rate_percent = 100;
     machine->wall_shift_ms = -(int64_t)(world_true_ms(world) - node_time_ms(machine->node));
@@ -129,6 +128,77 @@ START_TEST(the_brake_survives_a_crash_and_ends_with_the_wrong_time)
     }
     expect_alarm(world, 1, NODE_ALARM_CLOCK_JUMPED, "by 8 days");
     shift_all(world, 6 * DAY_MS);
+    world_run(world, 20000);
+    expect_brake(world, false);
+    world_free(world);
+}
+END_TEST
+
+static void restart_all(struct world *world)
+{
+    for (node_id id = 1; id <= world->nodes; id++)
+        world_crash(world, id, 0);
+    for (node_id id = 1; id <= world->nodes; id++)
+        test_start(world, id);
+    world_run(world, 30000);
+}
+
+/* 0: a single node. */
+START_TEST(steps_add_up_and_their_brake_survives_a_restart)
+{
+    struct world *world = time_world(_i == 0 ? 1 : 3);
+    for (int step = 1; step <= 3; step++) {
+        shift_all(world, step * 25 * INT64_C(60000));
+        world_run(world, 15000);
+        expect_brake(world, step == 3);
+    }
+    expect_alarm(world, 1, NODE_ALARM_CLOCK_JUMPED, "by 75 minutes");
+    restart_all(world);
+    expect_brake(world, true);
+
+    shift_all(world, 0);
+    world_run(world, 15000);
+    expect_brake(world, false);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_node_that_was_down_during_a_step_does_not_release_the_brake)
+{
+    struct world *world = time_world(3);
+    world_crash(world, 3, 0);
+    shift_all(world, 6 * DAY_MS);
+    world_run(world, 15000);
+    test_start(world, 3);
+    world_run(world, 30000);
+    expect_brake(world, true);
+
+    ck_assert_int_eq(node_clear_alarm(world_node(world, 3), NODE_ALARM_CLOCK_JUMPED, NULL), OK);
+    world_run(world, 5000);
+    expect_brake(world, false);
+    world_free(world);
+}
+END_TEST
+
+/* Node 3 has stopped first, so it has stored an earlier time. */
+START_TEST(a_weekend_switched_off_needs_no_operator)
+{
+    struct world *world = time_world(3);
+    world_crash(world, 3, 0);
+    world_run(world, 90000);
+    shift_all(world, 3 * DAY_MS);
+    restart_all(world);
+    expect_brake(world, false);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_step_back_and_its_correction_are_no_jump)
+{
+    struct world *world = time_world(1);
+    shift_all(world, -2 * DAY_MS);
+    world_run(world, 60000);
+    shift_all(world, 0);
     world_run(world, 15000);
     expect_brake(world, false);
     world_free(world);
@@ -156,6 +226,8 @@ START_TEST(retries_are_forgotten_after_a_step_back)
     struct world *world = test_world_of(&options, NULL);
     shift_all(world, 100 * HOUR_MS);
     world_run(world, 15000);
+    ck_assert_int_eq(node_clear_alarm(world_node(world, 1), NODE_ALARM_CLOCK_JUMPED, NULL), OK);
+    world_run(world, 2000);
     ck_assert(!is_retry(world, "no-1"));
     world_run(world, 3000);
     shift_all(world, 0);
@@ -180,6 +252,10 @@ Suite *suite_time(void)
     tcase_add_test(tcase, two_wrong_clocks_of_five_move_no_time);
     tcase_add_test(tcase, a_frozen_machine_proposes_nothing_with_its_old_time);
     tcase_add_loop_test(tcase, the_brake_survives_a_crash_and_ends_with_the_wrong_time, 0, 2);
+    tcase_add_loop_test(tcase, steps_add_up_and_their_brake_survives_a_restart, 0, 2);
+    tcase_add_test(tcase, a_node_that_was_down_during_a_step_does_not_release_the_brake);
+    tcase_add_test(tcase, a_weekend_switched_off_needs_no_operator);
+    tcase_add_test(tcase, a_step_back_and_its_correction_are_no_jump);
     tcase_add_test(tcase, retries_are_forgotten_after_a_step_back);
     suite_add_tcase(suite, tcase);
     return suite;
