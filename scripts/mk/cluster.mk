@@ -27,7 +27,7 @@ $(BUILD)/tools/preload.so $(BUILD)/tools/hosts.so: tests/lib/tools/clock.c
 	    -fPIC -shared -o $@ $(filter-out %/clock.c,$^) -ldl
 
 .PHONY: cluster cluster-run cluster-long cluster-checkers failpoints cluster-tools
-cluster-tools: $(BUILD)/tools/edit-rows $(BUILD)/tools/newer $(BUILD)/tools/preload.so $(BUILD)/tools/hosts.so next
+cluster-tools: $(BUILD)/tools/edit-rows $(BUILD)/tools/newer $(BUILD)/tools/preload.so $(BUILD)/tools/hosts.so next released
 
 failpoints: all ## build lethed with failpoints (LETHE_FAIL=list) and mutants (LETHE_MUTANT=name), in $(BUILD)-failpoints
 	$(Q)$(MAKE) --no-print-directory FAILPOINTS=1 BUILD=$(BUILD)-failpoints $(BUILD)-failpoints/bin/lethed

@@ -96,6 +96,17 @@ $(foreach program,$(PROGRAMS),$(eval $(call next_rules,$(program))))
 .PHONY: next
 next: $(NEXT_PROGRAMS) ## build the programs with another version, for testing upgrades (NEXT_VERSION= NEXT_FEATURE_LEVEL=)
 
+# ---- the daemon of the last release, for testing upgrades. It needs the history of the repository ----
+RELEASED_COMMIT := c3c93404
+$(BUILD)/released/build/bin/lethed:
+	$(Q)rm -rf $(BUILD)/released && mkdir -p $(BUILD)/released
+	$(Q)git archive $(RELEASED_COMMIT) Makefile VERSION api cmd conf scripts src | tar -x -C $(BUILD)/released
+	$(say) BUILD "lethed of $(RELEASED_COMMIT)"
+	$(Q)$(MAKE) -s -C $(BUILD)/released BUILD=build DEBUG=1 WERROR=0 SANITIZE= CFLAGS=-g0 build/bin/lethed
+
+.PHONY: released
+released: $(if $(shell git cat-file -t $(RELEASED_COMMIT) 2>/dev/null),$(BUILD)/released/build/bin/lethed)
+
 # ---- the Debian package -----------------------------------------------------------------------
 DEB_TREE = $(BUILD)/deb/lethe
 # $(call build_deb,VERSION,ENVIRONMENT): builds in the copy of the tree. The settings of this make are not passed on.

@@ -18,6 +18,7 @@ LETHECTL = os.path.join(BIN, "lethectl")
 CLIENT_PYTHON = os.path.join(ROOT, "scripts", "client-python")
 LETHE_BENCH = os.path.join(BIN, "lethe-bench")
 NEXT = os.path.join(BUILD, "next", "bin", "lethed")  # of `make next`
+RELEASED = os.path.join(BUILD, "released", "build", "bin", "lethed")  # of `make released`
 PR_SET_PDEATHSIG = 1
 LIBC = ctypes.CDLL(None)
 claims = []  # sockets that reserve ports until this process ends

@@ -1,0 +1,96 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Three nodes of the last release are upgraded one by one beside traffic, go back, are upgraded again, and finalize.
+Limits and erasures run at every step, because their commands depend on the feature level. A single node does the
+same."""
+import itertools
+import os
+
+from tests.lib import LETHED, PATIENCE, Skip, check, equal, retry, wait_job, wait_until
+from tests.lib.programs import RELEASED
+
+from .upgrade import Supervisor, in_force, told
+
+TITLE = "nodes of the last release are upgraded, go back, and finalize"
+CI_SECONDS = 30
+SECONDS = 30
+FINALIZE = "/v1/admin/upgrade:finalize"
+
+
+def use_features(nodes, user):
+    """Through each node: sets and removes a limit, and then erases a user."""
+    room = f"/v1/channels/3/room-of-{user}"
+    for node in nodes:
+        node.insist("POST", room + "/messages", {"payload": "secret", "from_uid": user}, expect=201)
+        node.insist("PUT", room + "/retention", {"max_age": "90d"}, expect=200)
+        equal(nodes[0].insist("GET", room + "/retention", expect=200).json["max_age"], "90d", "the limit")
+        node.insist("DELETE", room + "/retention", expect=200)
+        node.insist("DELETE", f"/v1/channels/3/unused-{user}/retention", expect=200)
+
+    job = nodes[-1].insist("POST", "/v1/messages:delete", {"from_uid": user, "erase": True}, expect=202).json["id"]
+    equal(wait_job(nodes[0], f"/v1/jobs/{job}")["state"], "done", "the erasure")
+    retry(lambda: nodes[0].ask("GET", f"/v1/jobs/{job}/certificate", expect=200), PATIENCE, "a certificate")
+    equal(nodes[0].insist("POST", "/v1/messages:count", {"from_uid": user}, expect=200).json["message_count"], 0, user)
+
+
+def restart_as(node, program):
+    equal(node.stop(), 0, "the exit code")
+    node.program = program
+    return node.start()
+
+
+def finalize(cluster):
+    level = told(cluster.nodes[0])[1]
+    check(in_force(cluster) < level, "the level has risen before the upgrade was finalized")
+    cluster.nodes[0].insist("POST", FINALIZE, {}, expect=202)
+    wait_until(lambda: in_force(cluster) == level, PATIENCE, "the new level is in force")
+
+
+def upgrade_single_node(context, users):
+    cluster, node = context.single(slot_count=2)
+    node.program = RELEASED
+    cluster.start()
+    for program in (LETHED, RELEASED, LETHED):
+        node.ask("POST", "/v1/channels/2/kept/messages", {"payload": "kept"}, expect=201)
+        restart_as(node, program).wait_ready()
+        use_features([node], next(users))
+    finalize(cluster)
+    use_features([node], next(users))
+
+    restart_as(node, RELEASED)
+    wait_until(lambda: not node.is_running(), PATIENCE, "the last release refuses the data")
+    check("start a newer build" in node.log_text(1), node.log_tail(8))
+    node.program = LETHED
+    node.start().wait_ready()
+    equal(node.ask("GET", "/v1/channels/2/kept", expect=200).json["message_count"], 3, "messages")
+    equal(node.stop(), 0, "the exit code")
+
+
+def run(context):
+    if not os.access(RELEASED, os.X_OK):
+        raise Skip(f"no {RELEASED}: make cluster-tools, in a clone with its history")
+    users = (f"user{number}" for number in itertools.count())
+    upgrade_single_node(context, users)
+
+    cluster = context.cluster(3, slot_count=4)
+    for node in cluster.nodes:
+        node.program = RELEASED
+    cluster.start()
+    context.load(cluster, senders=2, deleters=2, retriers=1, rate=80)
+
+    def work_together():
+        for node in cluster.nodes:
+            node.wait_ready()
+        use_features(cluster.nodes, next(users))
+        context.traffic(1)
+
+    for name, program in (("up", LETHED), ("back", RELEASED), ("again", LETHED)):
+        Supervisor(cluster, os.path.join(context.directory, name), program).serve(work_together)
+        equal({node.program for node in cluster.nodes}, {program}, name)
+    finalize(cluster)
+    work_together()
+
+    job = cluster.nodes[0].insist("POST", "/v1/admin/checks", {}, expect=202).json["id"]
+    equal(wait_job(cluster.nodes[0], f"/v1/jobs/{job}")["state"], "done", "the check")
+    for node in cluster.nodes:
+        check("diverged" not in node.log_text(), f"node {node.id} has found another digest")
+    context.finish(cluster)
