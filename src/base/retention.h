@@ -57,7 +57,7 @@ struct channel_limits {
     struct retention own; /* without max_idle_ms */
     bool overrides;       /* no rule applies to the channel */
 };
-enum { CHANNEL_LIMITS_MAX_BYTES = 32 }; /* encoded */
+enum { CHANNEL_LIMITS_MAX_BYTES = 42 }; /* encoded, and followed by a log index */
 
 static inline bool channel_limits_are_none(const struct channel_limits *limits)
 {

@@ -129,6 +129,31 @@ static void withhold(struct selection *selection, struct bytes *name, uint8_t wi
     *name = BYTES_NONE;
 }
 
+/* Whether the id has a letter or a digit at this offset, which may be outside it. All that is not ASCII counts as one. */
+static bool is_in_word(struct bytes id, size_t at)
+{
+    if (at >= id.len)
+        return false;
+    uint8_t lower = id.data[at] | 0x20;
+    return id.data[at] >= 0x80 || (id.data[at] >= '0' && id.data[at] <= '9') || (lower >= 'a' && lower <= 'z');
+}
+
+static bool has_whole_part(struct bytes id, struct bytes name)
+{
+    for (size_t at = 0; at + name.len <= id.len; at++)
+        if (!is_in_word(id, at - 1) && !is_in_word(id, at + name.len) && memcmp(id.data + at, name.data, name.len) == 0)
+            return true;
+    return false;
+}
+
+bool selection_forgets(const struct selection *selection, struct channel channel)
+{
+    bool ret = selection->forget_channels || selection->from_uid.len == 0;
+    for (struct bytes users = selection->from_uid, name; !ret && selection_next_user(&users, &name);)
+        ret = has_whole_part(channel.id, name);
+    return ret;
+}
+
 void selection_withhold(struct selection *selection)
 {
     withhold(selection, &selection->from_uid, SELECTION_FROM_UID);

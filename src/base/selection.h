@@ -100,6 +100,10 @@ bool selection_has_user(struct bytes users, struct bytes name);
 uint32_t selection_count_users(const struct selection *selection);
 /* Returns whether the channel meets the selection's conditions on type, id and prefix. */
 bool selection_has_channel(const struct selection *selection, struct channel channel);
+/* Returns whether a job that forgets channels at all forgets this one, if it is selected and empty. With users
+ * but no forget_channels, that is a channel whose id has the name of a selected user as a whole part: "ann" is one in
+ * "acme/ann/7" and in "dm-ann", but not in "anna". */
+bool selection_forgets(const struct selection *selection, struct channel channel);
 static inline struct selection selection_of_channel(struct channel channel)
 {
     return (struct selection){.channel_type = type_filter_of(channel.type), .channel_id = channel.id};

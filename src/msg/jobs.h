@@ -78,6 +78,9 @@ MUST_USE enum err msg_find_latest_job_start(struct msg *msg, uint32_t slot, uint
 MUST_USE enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, enum purge_scope scope,
                                 struct msg_proof *ret, struct why *why);
 
+/* Returns whether the delete log has as many records as the slot's state says. It reads them all. */
+bool msg_has_whole_delete_log(struct msg *msg, uint32_t slot);
+
 /* What the slot has not recorded as proven yet: delete records, and ends of jobs. */
 struct msg_unproven {
     struct msg_proven proven;

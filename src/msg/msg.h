@@ -191,8 +191,8 @@ struct msg_forgets {
     struct channel last;
     uint64_t applied_index;
 };
-/* Returns FORGET commands for the selected channels that have no messages. It may read the slot's whole index of
- * users. */
+/* Returns FORGET commands for the selected channels that have no messages (selection_forgets). It may read the
+ * slot's whole index of users. */
 MUST_USE enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query, struct arena *arena,
                                    struct msg_forgets *ret, struct why *why);
 /* Answers a query of any kind, by calling the function for query->kind. On failure, the error and its text are in

@@ -16,7 +16,13 @@ struct msg_message;
 enum { MSG_SELECTED_ROWS_MAX = 100000 /* messages that one query may examine */ };
 
 /* Which details to return for each channel with selected messages. Counts are always returned. */
-enum msg_selection_wants { MSG_SELECTED_COUNTS, MSG_SELECTED_MESSAGES, MSG_SELECTED_RANGES };
+enum msg_selection_wants {
+    MSG_SELECTED_COUNTS,
+    MSG_SELECTED_MESSAGES,
+    MSG_SELECTED_RANGES,
+    /* Level 2. Also lists, with the count 0, the empty channels that a job must forget (selection_forgets) */
+    MSG_SELECTED_LEFTOVERS
+};
 
 struct msg_selection_query {
     uint32_t slot;

@@ -236,6 +236,9 @@ struct node_admin {
     struct node_slot slot; /* SLOT */
 };
 
+/* A request that has been under way for longer is late: its client may have given up, and made a newer request. */
+enum { NODE_LATE_MS = 2000 };
+
 /* How up to date the rows of a READ call must be. calls/read.c has the details. */
 enum node_consistency {
     NODE_LINEARIZABLE, /* sees every write and delete that was acknowledged before the call */

@@ -25,7 +25,8 @@ static const enum store_slot_key store_replicated_keys[] = {STORE_SLOT_FLOOR,
                                                             STORE_SLOT_APPLIED_EVERYWHERE,
                                                             STORE_SLOT_PURGED_EVERYWHERE,
                                                             STORE_SLOT_ERASED_EVERYWHERE,
-                                                            STORE_SLOT_SENDERS_DROPPED};
+                                                            STORE_SLOT_SENDERS_DROPPED,
+                                                            STORE_SLOT_LIMITS_REMOVED};
 bool store_is_replicated_key(uint64_t key);
 
 enum store_users_row { STORE_USERS_CHANNEL, STORE_USERS_JOB, STORE_USERS_PROOF };

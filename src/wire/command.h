@@ -39,11 +39,12 @@ enum command_kind {
 };
 
 enum command_flag {
-    COMMAND_ATOMIC = 1,  /* APPEND: all messages or none; one part only */
-    COMMAND_CLAMP = 2,   /* DELETE: cut ranges at last_seq instead of refusing them */
-    COMMAND_PLANNED = 4, /* DELETE: does nothing unless the channel still matches `planned_for` */
-    COMMAND_ERASE = 8,   /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
-    COMMAND_LIMITED = 16 /* CONSUMER: the client's token is limited to some channels; see LIMITED_CONSUMERS_MAX */
+    COMMAND_ATOMIC = 1,   /* APPEND: all messages or none; one part only */
+    COMMAND_CLAMP = 2,    /* DELETE: cut ranges at last_seq instead of refusing them */
+    COMMAND_PLANNED = 4,  /* DELETE: does nothing unless the channel still matches `planned_for` */
+    COMMAND_ERASE = 8,    /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
+    COMMAND_LIMITED = 16, /* CONSUMER: the client's token is limited to some channels; see LIMITED_CONSUMERS_MAX */
+    COMMAND_ORDERED = 32  /* SET_RETENTION, level 2: never replaces limits that were set after `read_index` */
 };
 
 /* The consumers that one limited token may have. A consumer outlasts its token, so one token must not use up
@@ -151,6 +152,7 @@ struct command_set_retention {
     struct channel channel;
     struct channel_limits limits;
     bool spares_override; /* the command does nothing if the channel overrides rules */
+    uint64_t read_index;  /* with COMMAND_ORDERED: the log index at which the request has read the channel */
 };
 
 /* Takes effect only if the current table has the expected revision. */
@@ -298,7 +300,8 @@ MUST_USE enum err command_check(const struct command *command, struct why *why);
 /* Encodes a command into a new blob with one reference. Asserts that the command passes command_check. */
 struct blob *command_encode(const struct command *command);
 /* Sets the time in an encoded command, and updates its checksum. The leader calls it just before it adds the command to
- * the log. The blob is changed in place, so it must not be shared yet. */
+ * the log. Until then the time is 0, or the wall clock of the node that has forwarded the command. The blob is changed
+ * in place, so it must not be shared yet. */
 void command_set_time(struct blob *encoded, uint64_t time_ms);
 /* Decodes a command. Arrays are allocated in arena, and strings point into `encoded`. The result passes
  * command_check.

@@ -143,6 +143,7 @@ class Story:
         )
         limits = {"max_messages": 2, "max_bytes": 1 << 20, "max_age": "36500d", "override_rules": True}
         self.ask("PUT", limited + "/retention", limits)
+        self.ask("DELETE", f"/v1/channels/2/{tag}-unused/retention")
         self.ask("PUT", f"/v1/admin/holds/{tag}", {"channel_type": 4, "channel_prefix": tag, "reason": "lawsuit"})
         self.ask(
             "PUT",

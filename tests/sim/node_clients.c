@@ -511,6 +511,10 @@ enum step clients_retain(struct clients *clients, struct machine *machine, const
                                                          .max_messages = words_number(words, "messages", 0)},
                                                  .overrides = words_number(words, "override", 0) != 0},
                                                 .spares_override = words_number(words, "spare", 0) != 0}};
+    if (words_number(words, "ordered", 0) != 0) { /* it is never late, but stores what level 2 needs to tell that */
+        command.flags = COMMAND_ORDERED;
+        command.set_retention.read_index = UINT64_MAX;
+    }
     op->call.kind = NODE_CALL_COMMAND;
     op->call.command = command_encode(&command);
     return op_start(op, machine, words);

@@ -814,6 +814,8 @@ static void draw_retain(struct rng *rng, struct buf *line, void *state)
         buf_append_string(line, " override=1");
     else if (one_in(rng, 2))
         buf_append_string(line, " spare=1");
+    if (!one_in(rng, 4))
+        buf_append_string(line, " ordered=1");
     buf_put_u8(line, '\n');
 }
 

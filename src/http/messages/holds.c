@@ -274,9 +274,10 @@ static void set_hold(struct request *req)
     } else if (state->is_dry_run) {
         count_covered(req);
     } else if (exists) {
-        /* This is a retry. Slot 0 has the hold, but other slots may still lack it. */
+        /* Slot 0 has the hold, but other slots may still lack it. A new revision also stops an earlier request that is
+         * still on its way to lift the hold. */
         state->hold = holds->items[at]; /* the reply shows the original time and operator */
-        rules_update_send_copies(req);
+        rules_update_propose(req);
     } else {
         /* The hold records the first revision of the list that has it, which is the one proposed here. */
         state->hold.revision = state->update.all.revision + 1;

@@ -13,6 +13,7 @@
 #include "http/request/reply.h"
 #include "text/times.h"
 #include "wire/command.h"
+#include "wire/level.h"
 
 struct limits_request {
     struct read_options options;  /* for GET */
@@ -156,8 +157,19 @@ static void reply_after_command(struct request *req)
     reply_set_applied_header(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
+
+    struct why why;
+    enum err err = req->call.result->deleted.err;
     msg_result_free(req->call.result);
-    reply_limits(req, state, /* dry_run_counts */ NULL);
+    if (err == OK)
+        reply_limits(req, state, /* dry_run_counts */ NULL);
+    else
+        reply_problem(req, why_set(&why, err, "a later request may have changed the limits: check, and retry"), &why);
+}
+
+static bool can_order_limits(struct request *req)
+{
+    return node_level_is_reached(http_node(req->http), WIRE_LEVEL_2);
 }
 
 /* Sends the command that replaces the channel's limits, and then replies. */
@@ -166,6 +178,10 @@ static void store_limits(struct request *req, const struct limits_request *state
     bool may_end_override = state->names_override && access_is_unlimited(req);
     struct command command = {.kind = COMMAND_SET_RETENTION,
                               .set_retention = {req->channel, state->limits, .spares_override = !may_end_override}};
+    if (can_order_limits(req)) {
+        command.flags = COMMAND_ORDERED;
+        command.set_retention.read_index = req->call.applied_index;
+    }
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, reply_after_command);
 }
@@ -212,8 +228,8 @@ static enum err check_change(struct request *req, const struct limits_request *s
     return OK;
 }
 
-/* Continues a PUT or DELETE after the channel was read. If it has no limits and gets none, nothing is written to the Raft
- * log. */
+/* Continues a PUT or DELETE after the channel was read. Even a request that changes no limit is stored, because it must
+ * stop an earlier one that is still on its way. */
 static void change_limits(struct request *req)
 {
     struct limits_request *state = req->state;
@@ -227,7 +243,7 @@ static void change_limits(struct request *req)
         reply_problem(req, why.err, &why);
     else if (state->is_dry_run)
         start_dry_run(req, state);
-    else if (channel_limits_are_none(&old) && channel_limits_are_none(&state->limits))
+    else if (!can_order_limits(req) && channel_limits_are_none(&old) && channel_limits_are_none(&state->limits))
         reply_limits(req, state, /* dry_run_counts */ NULL);
     else
         store_limits(req, state);

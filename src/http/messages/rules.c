@@ -194,12 +194,13 @@ static void remove_rule(struct request *req, uint32_t at)
 }
 
 /* Ends a DELETE that finds no rule with 404. The request may be the retry of a DELETE that has removed the rule from
- * slot 0 and then failed. Other slots would still apply that rule, so they first get a copy of the list. */
+ * slot 0 and then failed. Other slots would still apply that rule, so they first get a copy of the list. Its
+ * new revision stops an earlier PUT of the rule that is still on its way. */
 static void finish_without_rule(struct request *req)
 {
     struct rules_request *state = req->state;
     state->rule = (struct retention_rule){0}; /* makes reply_after_change send 404 */
-    rules_update_send_copies(req);
+    rules_update_propose(req);
 }
 
 /* Carries out a PUT or DELETE of the rule named req->name, after the list was read from slot 0. If another request

@@ -6,6 +6,7 @@
 
 #include "http/request/reply.h"
 #include "http/request/slot_commands.h"
+#include "sys/clock.h"
 
 /* Runs when slot 0 was read. Stores its rules in update->all, and lets the caller of rules_update_begin continue. */
 static void continue_after_read(struct request *req)
@@ -57,7 +58,8 @@ void rules_update_send_copies(struct request *req)
     slot_commands_send(req, copy, /* first_slot */ 1, update->done);
 }
 
-/* Continues after slot 0 has applied the proposal. If another request has changed the rules first, starts again. */
+/* Continues after slot 0 has applied the proposal. If another request has changed the rules first, starts again. But a
+ * late request ends, because the other one may have been meant to replace it. */
 static void continue_after_proposal(struct request *req)
 {
     if (reply_calls_error(req))
@@ -65,10 +67,15 @@ static void continue_after_proposal(struct request *req)
 
     bool is_accepted = req->call.result->has_set_rules;
     node_call_free_result(&req->call);
-    if (is_accepted)
+    if (is_accepted) {
         rules_update_send_copies(req);
-    else
+    } else if (clock_mono_ms() - req->started_us / 1000 <= NODE_LATE_MS) {
         read_rules(req);
+    } else {
+        struct why why;
+        reply_problem(req, why_set(&why, ERR_BUSY, "a later request has changed the rules or holds: check, and retry"),
+                      &why);
+    }
 }
 
 void rules_update_propose(struct request *req)

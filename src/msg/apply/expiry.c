@@ -86,16 +86,32 @@ void expiry_done(struct msg *msg)
     buf_done(&msg->batch_notifications);
 }
 
-struct channel_limits own_limits(const struct row_channel *row)
+/* Decodes row->retention: the limits, and then the log index of their command if it had COMMAND_ORDERED. */
+static struct channel_limits decode_limits(const struct row_channel *row, uint64_t *ret_index)
 {
     struct channel_limits ret = {0};
+    *ret_index = 0;
     if (row->retention.len == 0)
         return ret;
 
     /* Limits that cannot be read may have overridden the rules, so nothing may be deleted then. */
     struct codec codec = codec_reader(row->retention, /* arena */ NULL);
     channel_limits_fields(&codec, &ret);
+    if (reader_left(&codec.in) > 0)
+        CODEC_NUMBERS(&codec, ret_index);
     return codec_is_done(&codec) ? ret : (struct channel_limits){.overrides = true};
+}
+
+struct channel_limits own_limits(const struct row_channel *row)
+{
+    return decode_limits(row, &(uint64_t){0});
+}
+
+uint64_t own_limits_index(const struct row_channel *row)
+{
+    uint64_t ret;
+    (void)decode_limits(row, &ret);
+    return ret;
 }
 
 struct retention limits_in_force(const struct slot *slot, const struct head *head)

@@ -209,6 +209,14 @@ enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *ent
     return err;
 }
 
+/* Whether the channel's limits may have been set or removed after read_index, although its row does not say so: the row
+ * did not exist all that time, and the slot has had a change that no row records. */
+static bool may_have_missed_change(const struct slot *slot, const struct head *head, uint64_t read_index)
+{
+    bool has_same_row = head->exists && message_id_log_index(head->row.number) <= read_index;
+    return !has_same_row && MAX(slot->state.limits_removed_index, slot->state.last_forget_index) > read_index;
+}
+
 enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_set_retention *set = &entry->command->set_retention;
@@ -222,11 +230,26 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     if (set->spares_override && head->exists && own_limits(&head->row).overrides)
         return OK;
 
+    /* The same holds for any limits that were set after the request had read the channel. */
+    bool is_ordered = (entry->command->flags & COMMAND_ORDERED) != 0;
+    if (is_ordered && head->exists && own_limits_index(&head->row) > set->read_index)
+        return OK;
+
     /* Removing the limits of a channel that does not exist must not create it. Setting a limit does create it, in
      * head_put_row. */
     bool has_limits = !channel_limits_are_none(&set->limits);
-    if (!head->exists && !has_limits)
+    if (!head->exists && !has_limits) {
+        if (is_ordered)
+            slot_put_index(msg, slot, STORE_SLOT_LIMITS_REMOVED, &slot->state.limits_removed_index, entry->index);
         return OK;
+    }
+
+    if (is_ordered && may_have_missed_change(slot, head, set->read_index)) {
+        if (entry->result != NULL)
+            entry->result->deleted.err = ERR_BUSY;
+        return OK;
+    }
+
     if (!head->exists)
         head->row.created_ms = entry->command->time_ms;
 
@@ -234,9 +257,11 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
     channel_limits_fields(&codec, (struct channel_limits *)&set->limits);
+    if (is_ordered)
+        buf_put_varint(&buf, entry->index);
     assert(buf.len <= sizeof(head->retention));
     memcpy(head->retention, buf.data, buf.len);
-    head->row.retention = has_limits ? bytes_of(head->retention, buf.len) : BYTES_NONE;
+    head->row.retention = has_limits || is_ordered ? bytes_of(head->retention, buf.len) : BYTES_NONE;
     buf_done(&buf);
 
     head_put_row(msg, slot, head, entry->index);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Answers queries about the delete log. */
+#include "msg/jobs.h"
 #include "msg/query/view.h"
 
 enum { RECORDS_READ_MAX = 2000 }; /* limit on the records that one query reads */
@@ -241,4 +242,19 @@ enum err msg_get_delete(struct msg *msg, uint32_t slot, uint64_t log_index, stru
         *ret = record;
     store_snapshot_free(msg->store, snapshot);
     return err;
+}
+
+bool msg_has_whole_delete_log(struct msg *msg, uint32_t slot)
+{
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    struct store_iter *iter = store_iter_delete_log(msg->store, snapshot, slot, /* channel */ NULL, 0, UINT64_MAX);
+    uint64_t count = 0;
+    while (store_iter_next(iter))
+        count++;
+
+    struct slot_state state;
+    bool ret = store_iter_done(iter) == OK && slot_read_state(msg->store, snapshot, slot, &state, NULL) == OK &&
+               count == state.delete_records;
+    store_snapshot_free(msg->store, snapshot);
+    return ret;
 }

@@ -54,7 +54,7 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
     bool has_messages = row->deleted_count != row->last_seq;
     if (has_messages || created_index >= query->below_index)
         return OK;
-    if (!selection_has_channel(&query->selection, channel))
+    if (!selection_has_channel(&query->selection, channel) || !selection_forgets(&query->selection, channel))
         return OK;
 
     /* row->last_seq may be out of date, because storing a message does not update the channel row. So load the real

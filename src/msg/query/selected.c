@@ -160,9 +160,9 @@ static enum err skip_older(const struct selected_search *walk, struct channel na
 
 /* Opens the deleted ranges of a channel from seq on. They let the search jump over deleted messages, and notice a lost
  * one. It finds all stored messages without them. So if the channel row is missing or damaged, *ret has no ranges, and
- * that is no error. */
+ * that is no error. *ret_has_no_row says that it is missing. */
 static enum err open_deleted_ranges(const struct selected_search *walk, struct channel name, uint64_t seq,
-                                    struct deleted_ranges *ret)
+                                    struct deleted_ranges *ret, bool *ret_has_no_row)
 {
     struct store_value value;
     struct row_channel row;
@@ -175,6 +175,7 @@ static enum err open_deleted_ranges(const struct selected_search *walk, struct c
     if (err == OK)
         deleted_ranges_open(ret, rows, (struct range){seq, MSG_SEQ_MAX}); /* keeps no pointer to `row` */
     store_value_done(&value);
+    *ret_has_no_row = err == ERR_NOT_FOUND;
     return err == ERR_NOT_FOUND || err == ERR_CORRUPT ? OK : err;
 }
 
@@ -193,9 +194,10 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     walk->messages_capacity = walk->ranges_capacity = 0;
 
     struct deleted_ranges deleted_ranges;
+    bool has_no_row = false;
     enum err err = walk->query->selection.since_ms == 0 ? OK : skip_older(walk, name, &seq);
     if (err == OK)
-        err = open_deleted_ranges(walk, name, seq, &deleted_ranges);
+        err = open_deleted_ranges(walk, name, seq, &deleted_ranges, &has_no_row);
     if (err != OK)
         return err;
 
@@ -223,7 +225,10 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
         walk->examined_rows++;
     }
 
-    if (channel.count > 0)
+    /* A delete does nothing in a channel that has lost its row, so a job would find these messages again and again. */
+    if (channel.count > 0 && has_no_row && walk->query->skips_damaged)
+        ret->has_damage = true;
+    else if (channel.count > 0)
         add_channel(walk, channel);
 
     err = close_iter_allowing_damage(walk, iter);
@@ -237,6 +242,36 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     return ranges_err == ERR_CORRUPT ? OK : ranges_err;
 }
 
+static enum err read_is_empty(const struct selected_search *walk, struct channel name, bool *ret)
+{
+    struct store_iter *iter = store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, 1, MSG_SEQ_MAX,
+                                                  /* descending */ false);
+    *ret = !store_iter_next(iter);
+    return store_iter_done(iter);
+}
+
+/* Serves MSG_SELECTED_LEFTOVERS: adds the channel to the answer if msg_plan_forgets would take it. */
+static enum err add_if_to_forget(struct selected_search *walk, struct channel name)
+{
+    const struct msg_selection_query *query = walk->query;
+    if (query->wants != MSG_SELECTED_LEFTOVERS || !selection_forgets(&query->selection, name))
+        return OK;
+
+    struct store_value value;
+    struct row_channel row;
+    store_value_init(&value);
+    enum err err = store_get_channel(walk->store, walk->snapshot, query->slot, name, &value, &row);
+    bool is_left =
+        err == OK && message_id_log_index(row.number) < query->below_index && row.deleted_count == row.last_seq;
+    store_value_done(&value);
+
+    if (is_left) /* the row does not know of the newest sends */
+        err = read_is_empty(walk, name, &is_left);
+    if (err == OK && is_left)
+        add_channel(walk, (struct msg_selected_channel){.channel = name});
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
 /* Serves the dry run of a delete job with forget_channels, which also removes empty channels. A legal hold prevents
  * that, and the dry run reports how often. Counts the channel in held_empty_channels if it is both empty and held. */
 static enum err count_if_held_and_empty(struct selected_search *walk, struct channel name)
@@ -247,12 +282,10 @@ static enum err count_if_held_and_empty(struct selected_search *walk, struct cha
     if (holds_covering(&walk->rules.holds, name) == NULL)
         return OK;
 
-    struct store_iter *iter =
-        store_iter_messages(walk->store, walk->snapshot, query->slot, name, 1, MSG_SEQ_MAX, /* descending */ false);
-    bool is_empty = !store_iter_next(iter);
-    if (is_empty)
-        walk->ret->held_empty_channels++;
-    return store_iter_done(iter);
+    bool is_empty;
+    enum err err = read_is_empty(walk, name, &is_empty);
+    walk->ret->held_empty_channels += is_empty;
+    return err;
 }
 
 /* If the selection includes the channel, adds its selected messages from first_seq on to the answer, or with
@@ -273,6 +306,8 @@ static enum err visit_channel(struct selected_search *walk, struct channel chann
 
         if (err == OK)
             err = count_if_held_and_empty(walk, channel);
+        if (err == OK)
+            err = add_if_to_forget(walk, channel);
     }
 
     /* walk_messages sets `more` if the answer fills up in the middle of a channel. If it is full only now, the next

@@ -6,7 +6,10 @@
  * the other node has refused was certainly not applied. If the refusal names another leader, the call is sent there,
  * at most FORWARD_HOPS_MAX times in all.
  *
- * A request that arrives here becomes a call of this node, with this node's limits. */
+ * A request that arrives here becomes a call of this node, with this node's limits.
+ *
+ * A link can stall, and deliver a command long after its client has given up and gone on. The command could then delete
+ * what came later. So a command that arrives late is refused. Its sender starts it again if the client still waits. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -28,6 +31,18 @@ static_assert((int)FORWARD_HOPS_MAX <= (int)WIRE_HOPS_MAX, "the other node must 
 
 /* ---- requests to other nodes ----------------------------------------------------------------- */
 
+/* Returns a reference to the command as it is sent: with this node's wall clock as its time, for has_arrived_late. An
+ * append keeps the time 0, because it destroys nothing. */
+static struct blob *with_send_time(const struct node *node, struct blob *command)
+{
+    if (command_kind_of(blob_bytes(command)) == COMMAND_APPEND)
+        return blob_ref(command);
+
+    struct blob *ret = blob_copy(blob_bytes(command));
+    command_set_time(ret, node->world.wall_ms(node->world.arg));
+    return ret;
+}
+
 bool forward_call(struct group *group, struct node_call *call, node_id to)
 {
     /* Forwarding a command that this node has already proposed could apply it twice */
@@ -48,16 +63,19 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
         admin_encode_request(&body, call);
     }
 
+    struct blob *command = is_command ? with_send_time(node, call->command) : NULL;
+
     /* `id` pairs the response with this request. request_id and trace_id identify the client's request in logs. */
     struct call_request request = {.id = ++node->calls->last_request_id,
                                    .kind = kind,
                                    .hops = (uint8_t)(call->priv.hops + 1),
                                    .slot = call->slot,
                                    .deadline_ms = left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms,
-                                   .body = is_command ? blob_bytes(call->command) : buf_bytes(&body),
+                                   .body = is_command ? blob_bytes(command) : buf_bytes(&body),
                                    .request_id = bytes_of_string(node_origin_id(call)),
                                    .trace_id = bytes_of_string(node_origin_trace(call))};
     bool did_send = node->world.send_request(node->world.arg, to, &request);
+    blob_unref(command);
     buf_done(&body);
     if (!did_send)
         return false;
@@ -284,12 +302,26 @@ static void remote_done(struct node_call *call, void *arg)
     free(remote);
 }
 
-/* Fills the call from the request. Returns false if the request is malformed.
+/* Whether a command took longer than NODE_LATE_MS to get here. sent_ms is the wall clock of the node `from`, whose offset
+ * this node measures, so the two clocks need not agree. It is 0 in an append, and if the sender is 0.1.0. */
+static bool has_arrived_late(const struct node *node, node_id from, uint64_t sent_ms)
+{
+    const struct peer *peer = node_find_peer(node, from);
+    if (sent_ms == 0 || peer == NULL || peer->clock_heard_ms == 0)
+        return false;
+
+    uint64_t their_now_ms = node->world.boot_ms(node->world.arg) + (uint64_t)peer->clock_offset_ms;
+    return their_now_ms > sent_ms && their_now_ms - sent_ms > NODE_LATE_MS;
+}
+
+/* Fills the call from the request, and *ret_sent_ms with the time of a command. Returns false if the request is
+ * malformed.
  *
  * A command is decoded completely, because a malformed command in the log would halt the slot on every replica.
  * COMMAND_MEMBERS is rejected: it sets the list of members, which only the leader may do. A wrong list could stop all
  * nodes. */
-static bool decode_request(struct node *node, const struct call_request *request, struct node_call *call)
+static bool decode_request(struct node *node, const struct call_request *request, struct node_call *call,
+                           uint64_t *ret_sent_ms)
 {
     if (request->kind == CALL_COMMAND) {
         struct command command;
@@ -301,6 +333,7 @@ static bool decode_request(struct node *node, const struct call_request *request
 
         call->kind = NODE_CALL_COMMAND;
         call->command = blob_copy(request->body);
+        *ret_sent_ms = command.kind == COMMAND_APPEND ? 0 : command.time_ms;
         return true;
     }
 
@@ -358,11 +391,17 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
     copy_trace_ids(remote, request);
 
     struct why why = {0};
+    uint64_t sent_ms = 0;
     enum err err;
-    if (decode_request(node, request, call))
-        err = node_submit(node, call, &why);
-    else
+    if (!decode_request(node, request, call, &sent_ms)) {
         err = why_set(&why, ERR_BAD_FORMAT, "%s", err_sentence(ERR_BAD_FORMAT));
+    } else if (has_arrived_late(node, from, sent_ms)) {
+        blob_unref(call->command);
+        call->command = NULL;
+        err = why_set(&why, ERR_NO_LEADER, "the request took too long to reach the leader");
+    } else {
+        err = node_submit(node, call, &why);
+    }
     if (err != OK) {
         call->err = err;
         call->why = why;

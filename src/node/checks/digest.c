@@ -35,6 +35,7 @@ struct member_record {
     uint32_t silent_rounds; /* rounds without an answer */
     enum node_checked last_result;
     raft_index index;       /* log index of the last answer */
+    raft_index equal_index; /* log index of the last answer that had the right digest; 0: none since an install */
     bool was_behind;        /* the member was down or far behind, and has not caught up yet */
     bool had_install;       /* an install is part of the member's current catch-up */
     bool is_being_replaced; /* an install began in this round, so an answer may describe the old rows */
@@ -192,8 +193,10 @@ void digest_on_install_offered(struct group *group, node_id peer)
 {
     struct comparison *comparison = checks_of(group)->comparison;
     struct member_record *record = comparison == NULL ? NULL : find_record(comparison, peer);
-    if (record != NULL)
+    if (record != NULL) {
         record->had_install = record->is_being_replaced = true;
+        record->equal_index = 0;
+    }
 }
 
 /* Keeps the metric that counts how often a member catches up from the Raft log alone, without an install. The leader
@@ -462,6 +465,16 @@ void digest_quarantine_member(struct group *group, node_id member, raft_index in
         quarantine_member(group, record, index, right_digest);
 }
 
+/* Tells the jobs and the proofs how far the replicas are known to be equal. The leader's digest must have a majority. */
+static void publish_equal_indexes(struct group *group)
+{
+    const struct comparison *comparison = comparison_of(group);
+    raft_index lowest = group->majority_equal_index = comparison->leader_state.index;
+    for (uint32_t i = 0; i < comparison->records_count; i++)
+        lowest = MIN(lowest, comparison->records[i].equal_index);
+    group->all_equal_index = MAX(group->all_equal_index, lowest);
+}
+
 /* Judges the round with the answers so far, once a digest has a majority. Records the result of each replica that
  * has answered, and quarantines those that differ. Called after each answer. */
 static void judge_round(struct group *group)
@@ -489,11 +502,14 @@ static void judge_round(struct group *group)
         struct member_record *record = &comparison->records[i];
         if (!record->has_answered)
             continue;
-        if (hash128_is_equal(record->digest, right_digest))
+        if (hash128_is_equal(record->digest, right_digest)) {
             record->last_result = NODE_CHECKED_OK;
-        else if (!record->is_repair_ordered)
+            record->equal_index = comparison->leader_state.index;
+        } else if (!record->is_repair_ordered) {
             quarantine_member(group, record, comparison->leader_state.index, right_digest);
+        }
     }
+    publish_equal_indexes(group);
 }
 
 /* Returns the bitwise complement. A quarantined replica answers with the complement of the leader's digest, so that

@@ -107,6 +107,11 @@ static struct command_proof proof_from(const struct group *group, const struct n
         ret.purged = MIN(ret.purged, answers->items[i].purged[PURGE_ALL]);
     }
 
+    /* A replica that has lost a row can apply a delete without effect, and then has nothing to purge. Only its digest
+     * shows that. */
+    if (!group_is_alone(group))
+        ret.erased = MIN(ret.erased, group->all_equal_index);
+
     /* A proof must keep the order purged <= erased <= applied. */
     ret.erased = MIN(ret.erased, ret.applied);
     ret.purged = MIN(ret.purged, ret.erased);

@@ -173,8 +173,9 @@ void purge_on_install(struct group *group, raft_index index, bool is_full)
     put_install_markers(group, index, is_full);
 
     /* If a replica has lost its log, an install can take it back to an earlier log index. That can bring back messages
-     * that were already purged here, so the whole slot must be purged anew. */
-    if (highest_purged_index(group) > index)
+     * that were already purged here, so the whole slot must be purged anew. So must a replica whose rows were wrong,
+     * because its purges may have missed messages. */
+    if (highest_purged_index(group) > index || (is_full && atomic_load(&group->is_diverged)))
         purge_on_replica_dropped(group);
 
     /* A pass covers many slots. It cannot purge this slot while the rows are being replaced, and waiting for the

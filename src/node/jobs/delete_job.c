@@ -5,9 +5,9 @@
  * A *scan* is one pass of a job over all channels of its slot. It consists of *steps*. In each step, a background
  * thread finds the next messages or channels, the loop proposes ordinary commands for them, and the slot waits until
  * these are applied. A job scans again and again until a scan finds nothing, and then enters its next state: from
- * DELETING to FORGETTING if it must also forget the emptied channels, then to CLEAN (its END is due) and ENDING. A
- * scan skips the channels that are under a legal hold. If the last scan of a state has left work undone for that
- * reason, the job ends with the result "held".
+ * DELETING to FORGETTING if it must also forget the emptied channels, then to CONFIRMING, in which another replica
+ * makes the scan (witness.h), to CLEAN (its END is due) and ENDING. A scan skips the channels that are under a legal
+ * hold. If the last scan of a state has left work undone for that reason, the job ends with the result "held".
  *
  * The node runs one step at a time. A scan skips damaged rows, and its job does not end until they are repaired. All
  * progress is kept in memory: a new leader reads the running jobs from the store, and begins each again, but finds only
@@ -25,6 +25,7 @@
 #include "node/health/fail.h"
 #include "node/health/overdue.h"
 #include "node/jobs/delete_job.h"
+#include "node/jobs/witness.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"
 #include "node/upkeep/upkeep.h"
@@ -38,7 +39,8 @@ enum { ENDS_MAX = 256 };
 /* A job passes through these states in order. It is freed when its last END is applied. */
 enum job_state {
     JOB_DELETING,   /* its scans find messages, and propose DELETE */
-    JOB_FORGETTING, /* only with forget_channels: its scans find empty channels, and propose FORGET */
+    JOB_FORGETTING, /* only with wants_forget: its scans find empty channels, and propose FORGET */
+    JOB_CONFIRMING, /* another replica scans. If it finds anything, the job is DELETING again */
     JOB_CLEAN,      /* nothing is left; its END is due */
     JOB_ENDING,     /* its END is proposed */
 };
@@ -70,25 +72,28 @@ struct scan {
 struct running_job {
     struct list link; /* in led_slot.searching or led_slot.clean */
     enum job_state state;
-    struct bytes id;        /* owned */
-    struct interned *users; /* the from_uid of the selection; a reference, in delete_jobs_work.users */
-    uint64_t operator_hash; /* of the name of its operator */
-    bool wants_forget;      /* forget_channels of the selection */
-    raft_index begin_index; /* the log index of its BEGIN */
+    struct bytes id;               /* owned */
+    struct interned *users;        /* the from_uid of the selection; a reference, in delete_jobs_work.users */
+    uint64_t operator_hash;        /* of the name of its operator */
+    bool wants_forget;             /* it has forget_channels, or erases all that its users wrote */
+    struct led_slot *witnessed_in; /* the slot whose witness is asked about the job; NULL: none */
+    raft_index begin_index;        /* the log index of its BEGIN */
     uint64_t began_ms;
 
     struct scan scan;
     struct forget_plan *plan; /* FORGETTING: owned; NULL if it is used up, or while the lookup owns it */
     uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
+    bool is_disputed;         /* the witness has found something, and no scan of this node has since */
 
     uint64_t deletes, messages, last_delete_index; /* after DELETING: the totals for its END */
     struct left_behind held;                       /* what its last scans have passed */
     struct selection end_after; /* where its last END has stopped; from_uid and channel_id are owned */
+    raft_index end_index;       /* the log index of that END */
 };
 
 /* The jobs of one slot, and the state of its steps. Valid while this node leads the slot. */
 struct led_slot {
-    struct list searching;          /* owned jobs that are DELETING or FORGETTING, oldest first */
+    struct list searching;          /* owned jobs that are not yet CLEAN, oldest first */
     struct list clean;              /* owned jobs that are CLEAN or ENDING */
     raft_term listed_term;          /* the term in which this node last read the jobs from the store; 0: never */
     bool are_jobs_stale;            /* the two lists may be stale although listed_term is current: read them again */
@@ -97,9 +102,20 @@ struct led_slot {
     raft_index last_proposed_index; /* the index of the last command that a step has proposed */
     uint64_t proposed_ms;           /* and its time */
     uint64_t retry_ms;              /* after an error or a refused command, no step begins before this time */
+
+    struct witness witness;
+    struct running_job *witnessed; /* the job that it is asked about; NULL: none, or the job has ended */
+    uint64_t witness_retry_ms;     /* after a question without an answer, the next one waits until this time */
 };
 
-enum lookup_kind { LOOKUP_NONE, LOOKUP_LIST_JOBS, LOOKUP_FIND_MESSAGES, LOOKUP_FIND_CHANNELS, LOOKUP_KINDS };
+enum lookup_kind {
+    LOOKUP_NONE,
+    LOOKUP_LIST_JOBS,
+    LOOKUP_FIND_MESSAGES,
+    LOOKUP_FIND_CHANNELS,
+    LOOKUP_ASK_WITNESS,
+    LOOKUP_KINDS
+};
 
 /* A *lookup*: the part of a step that reads the store. A background thread owns this struct, except `job`, until
  * lookup_done. */
@@ -117,7 +133,7 @@ struct lookup {
     raft_index applied_at_start;
     struct msg_delete_jobs listed;
 
-    /* FIND_MESSAGES, FIND_CHANNELS */
+    /* FIND_MESSAGES, FIND_CHANNELS, ASK_WITNESS */
     struct running_job *job;          /* NULL if the job has ended meanwhile. Thread: loop */
     struct msg_selection_query query; /* its below_index is the job's begin_index */
     struct msg_delete_job stored_job; /* the job's row */
@@ -157,14 +173,16 @@ static struct bytes copy_of(struct bytes bytes)
 /* Returns a new job, which the caller adds to a list. begin_index is the log index of its BEGIN. The names of its users
  * are shared with the same job in the other slots. */
 static struct running_job *job_new(struct delete_jobs_work *work, struct bytes id, const struct selection *selection,
-                                   const struct delete_origin *origin, raft_index begin_index, uint64_t began_ms)
+                                   bool erases, const struct delete_origin *origin, raft_index begin_index,
+                                   uint64_t began_ms)
 {
+    bool erases_users = erases && selection->from_uid.len > 0 && !selection_has_times(selection);
     struct running_job *job = alloc_zero(sizeof(*job));
     *job = (struct running_job){.state = JOB_DELETING,
                                 .id = copy_of(id),
                                 .users = intern_add(&work->users, selection->from_uid),
+                                .wants_forget = selection->forget_channels || erases_users,
                                 .operator_hash = hash128_of(delete_token_name(origin), 0).low,
-                                .wants_forget = selection->forget_channels,
                                 .begin_index = begin_index,
                                 .began_ms = began_ms};
     return job;
@@ -183,6 +201,8 @@ static void job_free(struct delete_jobs_work *work, struct running_job *job)
 {
     if (work->lookup.job == job)
         work->lookup.job = NULL;
+    if (job->witnessed_in != NULL)
+        job->witnessed_in->witnessed = NULL;
     list_remove(&job->link);
     free((void *)job->id.data);
     intern_drop(&work->users, job->users);
@@ -236,16 +256,28 @@ static bool advance_scan(struct scan *scan, bool has_more, struct channel next, 
     return is_finished;
 }
 
+static bool is_held(const struct running_job *job)
+{
+    return job->held.messages > 0 || job->held.has_empty_channel;
+}
+
 /* Moves a job to its next state, after a scan that has found nothing. */
 static void enter_next_state(struct group *group, struct running_job *job)
 {
-    assert(job->state == JOB_DELETING || job->state == JOB_FORGETTING);
+    assert(job->state < JOB_CLEAN);
     assert(job->damage_retry_ms == 0); /* the scan has skipped no damaged row */
     assert(job->plan == NULL);
 
     if (job->state == JOB_DELETING && job->wants_forget) {
         job->state = JOB_FORGETTING;
         return;
+    }
+
+    /* A held job needs no witness: it gets no certificate, and keeps its user rows. */
+    if (job->state != JOB_CONFIRMING && !is_held(job)) {
+        job->state = JOB_CONFIRMING;
+        if (witness_exists(group))
+            return;
     }
 
     job->state = JOB_CLEAN;
@@ -300,7 +332,8 @@ static void list_jobs_done(struct group *group, struct lookup *lookup)
         const struct msg_delete_job *row = &lookup->listed.items[i];
         if (row->log_index > lookup->applied_at_start)
             continue;
-        struct running_job *job = job_new(work, row->job, &row->selection, &row->origin, row->log_index, row->began_ms);
+        struct running_job *job =
+            job_new(work, row->job, &row->selection, row->erases, &row->origin, row->log_index, row->began_ms);
         list_append(first_newer, &job->link);
     }
 }
@@ -396,10 +429,11 @@ static void propose_deletes(struct group *group, const struct lookup *lookup)
     const struct running_job *job = lookup->job;
     const struct msg_selected *found = &lookup->found;
 
-    /* If the job erases, its END normally starts the purge. But the END is far off if the job must first forget
-     * channels, or wait for the repair of damaged rows. In those cases the scan's last DELETE gets the flag
+    /* If the job erases, its END normally starts the purge. But the END is far off if the job has
+     * forget_channels, or must wait for the repair of damaged rows. In those cases the scan's last DELETE gets the flag
      * COMMAND_ERASE, which starts a purge too. */
-    bool purges_after_scan = lookup->stored_job.erases && (job->wants_forget || job->scan.has_damage);
+    bool is_end_far = lookup->stored_job.selection.forget_channels || job->scan.has_damage;
+    bool purges_after_scan = lookup->stored_job.erases && is_end_far;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
         assert(!channel->is_held);
@@ -430,6 +464,7 @@ static void find_messages_done(struct group *group, struct lookup *lookup)
 
     propose_deletes(group, lookup);
     job->scan.has_found |= found->channels_count > 0;
+    job->is_disputed &= found->channels_count == 0;
 
     /* Count the messages that this scan has skipped because of a legal hold. The job's END reports the count of the
      * final scan. job->scan is zeroed when a scan ends, so job->held keeps a copy. */
@@ -488,10 +523,11 @@ static void propose_forgets(struct group *group, const struct lookup *lookup)
     const struct msg_forgets *forgets = &lookup->plan->forgets;
 
     for (uint32_t i = lookup->plan->step_start; i < lookup->plan->step_end; i++) {
-        /* If the job erases, the last command of the scan gets COMMAND_ERASE, which starts a purge. */
+        /* In an erasure with forget_channels, the last command of the scan gets COMMAND_ERASE, which starts a purge. */
+        bool purges_after_scan = lookup->stored_job.erases && lookup->stored_job.selection.forget_channels;
         bool is_last_of_scan = !forgets->more && i + 1 == forgets->count;
         struct command command = {.kind = COMMAND_FORGET,
-                                  .flags = lookup->stored_job.erases && is_last_of_scan ? COMMAND_ERASE : 0,
+                                  .flags = purges_after_scan && is_last_of_scan ? COMMAND_ERASE : 0,
                                   .forget = forgets->commands[i]};
 
         command.forget.origin = lookup->stored_job.origin;
@@ -528,6 +564,7 @@ static void find_channels_done(struct group *group, struct lookup *lookup)
 
     propose_forgets(group, lookup);
     job->scan.has_found |= forgets->count > 0;
+    job->is_disputed &= forgets->count == 0;
 
     /* The job's END command must say whether a legal hold has kept the last scan from forgetting an empty channel.
      * job->scan is already zeroed by then, so copy the flag to job->held. */
@@ -548,6 +585,56 @@ static void find_channels_done(struct group *group, struct lookup *lookup)
         enter_next_state(group, job);
 }
 
+/* Begins the job again, because the witness has found something. That may have become due since this node's scans, as
+ * when a channel was emptied. If they find nothing again, one of the two replicas has lost a row, and a check repairs
+ * it. */
+static void begin_again(struct group *group, struct running_job *job)
+{
+    (void)advance_scan(&job->scan, /* has_more */ false, (struct channel){0}, /* next_seq */ 0);
+    job->state = JOB_DELETING;
+    if (job->is_disputed) {
+        damage_found(group->node, group->slot);
+        job->damage_retry_ms = group->node->now_ms + NODE_SECOND_MS;
+    }
+    job->is_disputed = true;
+}
+
+static void witness_answered(struct group *group, enum witness_answer answer, const struct msg_selected *found)
+{
+    struct led_slot *slot = led_slot_of(group);
+    struct running_job *job = slot->witnessed;
+    group->node->delete_jobs->may_have_work = true;
+    if (job == NULL)
+        return;
+
+    assert(job->state == JOB_CONFIRMING);
+    slot->witnessed = NULL;
+    job->witnessed_in = NULL;
+    slot->witness_retry_ms = answer == WITNESS_NONE ? group->node->now_ms + NODE_SECOND_MS : 0;
+    if (answer == WITNESS_LEFTOVER)
+        begin_again(group, job);
+    else if (answer == WITNESS_CLEAN && advance_scan(&job->scan, found->more, found->next, found->next_seq))
+        enter_next_state(group, job);
+}
+
+static enum err ask_witness_run(const struct group *group, struct lookup *lookup)
+{
+    return read_job(group, lookup, /* wants_totals */ false);
+}
+
+/* Sends the step to the witness. The node goes on with other steps meanwhile. */
+static void ask_witness_done(struct group *group, struct lookup *lookup)
+{
+    struct led_slot *slot = led_slot_of(group);
+    struct running_job *job = slot->witnessed = lookup->job;
+    job->witnessed_in = slot;
+    job->damage_retry_ms = 0; /* the step has met no damaged row */
+    if (witness_exists(group))
+        witness_ask(&slot->witness, group, &lookup->query, job->wants_forget, witness_answered);
+    else /* the slot has lost its other voters meanwhile */
+        witness_answered(group, WITNESS_CLEAN, &(struct msg_selected){0});
+}
+
 static const struct {
     enum err (*run)(const struct group *group, struct lookup *lookup);
     void (*done)(struct group *group,
@@ -556,6 +643,7 @@ static const struct {
     [LOOKUP_LIST_JOBS] = {list_jobs_run, list_jobs_done},
     [LOOKUP_FIND_MESSAGES] = {find_messages_run, find_messages_done},
     [LOOKUP_FIND_CHANNELS] = {find_channels_run, find_channels_done},
+    [LOOKUP_ASK_WITNESS] = {ask_witness_run, ask_witness_done},
 };
 
 /* Runs the `run` function for the kind of the lookup. Thread: background */
@@ -684,7 +772,10 @@ static void start_step(struct group *group, struct lookup *lookup, struct runnin
     lookup->job = job;
     lookup->plan = job->plan;
     job->plan = NULL;
-    start_lookup(group, lookup, job->state == JOB_DELETING ? LOOKUP_FIND_MESSAGES : LOOKUP_FIND_CHANNELS);
+    static const enum lookup_kind kinds[] = {[JOB_DELETING] = LOOKUP_FIND_MESSAGES,
+                                             [JOB_FORGETTING] = LOOKUP_FIND_CHANNELS,
+                                             [JOB_CONFIRMING] = LOOKUP_ASK_WITNESS};
+    start_lookup(group, lookup, kinds[job->state]);
 }
 
 /* ---- ending jobs ------------------------------------------------------------------------------- */
@@ -736,9 +827,8 @@ static enum err propose_end(struct group *group, const struct running_job *job)
     assert(job->state == JOB_CLEAN);
     assert(led_slot_of(group)->listed_term == group->term); /* jobs from an earlier term may be out of date */
 
-    bool is_held = job->held.messages > 0 || job->held.has_empty_channel;
     struct command command = {.kind = COMMAND_DELETE_JOB,
-                              .delete_job = {.step = is_held ? DELETE_JOB_END_HELD : DELETE_JOB_END,
+                              .delete_job = {.step = is_held(job) ? DELETE_JOB_END_HELD : DELETE_JOB_END,
                                              .job = job->id,
                                              .selection = job->end_after,
                                              .deletes = job->deletes,
@@ -770,7 +860,9 @@ static void end_clean_jobs(struct group *group, const struct lookup *lookup)
         }
 
         if (job->state == JOB_CLEAN) {
-            if (are_user_rows_needed(slot, job))
+            /* A leader that has lost a user row stops an END later than the others, which would then skip a row. */
+            bool is_last_part_compared = group_is_only_voter(group) || job->end_index <= group->majority_equal_index;
+            if (are_user_rows_needed(slot, job) || !is_last_part_compared)
                 continue;
             if (propose_end(group, job) != OK)
                 return; /* the job stays CLEAN, so the next call tries again */
@@ -784,13 +876,16 @@ static void end_clean_jobs(struct group *group, const struct lookup *lookup)
 /* ---- entry points ------------------------------------------------------------------------------ */
 
 /* Returns the job that makes the slot's next step, or NULL. Operators take turns, in the order of the hashes of their
- * names, each with its oldest job. A job that waits for the repair of damaged rows is skipped. */
+ * names, each with its oldest job. A job that waits for a repair or for the witness is skipped. */
 static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_ms)
 {
     struct running_job *ret = NULL;
     uint64_t nearest = 0;
+    bool may_ask_witness = !witness_is_asked(&slot->witness) && now_ms >= slot->witness_retry_ms;
     for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next) {
         struct running_job *job = job_at(at);
+        if (job->state == JOB_CONFIRMING && !may_ask_witness)
+            continue;
 
         /* The next operator is the one with the next higher hash, wrapping around. If the last hash was 5, then 6 has
          * the distance 0, and 5 itself the largest. Among equals the first in the list wins, which is the oldest. */
@@ -881,6 +976,8 @@ static const char *blocker_of(const struct group *group, const struct running_jo
 {
     if (replica_is_halted(group) || job->damage_retry_ms != 0)
         return "damaged";
+    if (job->state == JOB_CONFIRMING && led_slot_of(group)->witness_retry_ms != 0)
+        return "replica_behind";
     return group->is_undecided ? "undecided" : NULL;
 }
 
@@ -908,7 +1005,7 @@ static bool ends_job(enum delete_job_step step)
 }
 
 /* Makes the next END of a job due, after one that has removed only a part of its user rows. */
-static void continue_end(struct group *group, struct bytes id, const struct msg_job_result *result)
+static void continue_end(struct group *group, raft_index index, struct bytes id, const struct msg_job_result *result)
 {
     LIST_EACH (at, &led_slot_of(group)->clean) {
         struct running_job *job = job_at(at);
@@ -920,6 +1017,7 @@ static void continue_end(struct group *group, struct bytes id, const struct msg_
         job->end_after = (struct selection){.from_uid = copy_of(result->last_user),
                                             .channel_type = type_filter_of(result->last_channel.type),
                                             .channel_id = copy_of(result->last_channel.id)};
+        job->end_index = index;
         job->state = JOB_CLEAN;
     }
 }
@@ -951,10 +1049,10 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
     const struct command_delete_job *change = &command.delete_job;
     if (change->step == DELETE_JOB_BEGIN) {
         struct running_job *job =
-            job_new(work, change->job, &change->selection, &change->origin, index, command.time_ms);
+            job_new(work, change->job, &change->selection, change->erases, &change->origin, index, command.time_ms);
         list_append(&slot->searching, &job->link);
     } else if (result->is_unfinished) {
-        continue_end(group, change->job, &result->job);
+        continue_end(group, index, change->job, &result->job);
     } else if (ends_job(change->step)) {
         /* A job that has finished its work is in the list `clean`. A cancelled job may still be in `searching`. */
         if (!free_job_with_id(work, &slot->clean, change->job))

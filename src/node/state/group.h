@@ -112,6 +112,8 @@ struct group {
     /* What a leader knows about the whole slot */
     /* The replicas differ and no digest has a majority, so appends are refused. Any thread may read it */
     atomic_bool is_undecided;
+    /* The highest log indexes at which a majority of the voters, and all members, had this node's digest */
+    raft_index majority_equal_index, all_equal_index;
     bool is_uncopyable; /* this node has the only copy, and cannot send it to others because rows are damaged */
 
     struct group_calls *calls; /* owned by node->calls */

@@ -113,7 +113,8 @@ START_TEST(every_route_checks_roles)
                           one_each[role][0], status);
         }
     }
-    ck_assert_uint_eq(fake_node_commands(node), 1); /* the allowed delete of message 1, which does not exist */
+    /* The allowed deletes: of message 1, of the channel's limits, and of a rule in all slots. */
+    ck_assert_uint_eq(fake_node_commands(node), 2 + node_slot_count(node));
     stop();
 }
 END_TEST

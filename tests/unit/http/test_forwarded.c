@@ -125,7 +125,6 @@ START_TEST(all_reading_routes)
         {"DELETE", MESSAGES "?start_seq=4&end_seq=5", "If-Match: \"9-9\"\r\n", NULL},
         {"POST", "/channel/messagesync", JSON,
          "{\"channel_id\":\"room\",\"channel_type\":2,\"pull_mode\":1,\"limit\":3}"},
-        {"DELETE", CHANNEL "/retention", NULL, NULL},
         {"GET", "/channel/max_message_seq?channel_id=room&channel_type=2", NULL, NULL},
     };
     start();

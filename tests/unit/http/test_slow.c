@@ -654,6 +654,33 @@ START_TEST(an_abandoned_rule_is_not_proposed_again)
 }
 END_TEST
 
+/* The same, but the answer of slot 0 comes late, and the client still waits. */
+START_TEST(a_late_rule_is_not_proposed_again)
+{
+    static const char request[] = "PUT /v1/retention/r HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
+                                  "Content-Length: 29\r\n\r\n{\"all\":true,\"max_messages\":1}";
+    struct client client;
+    struct node_call *proposal;
+    unit_clock_stop();
+    start(30000, 100);
+    fake_node_stall_command();
+    client_open(&client, http_address(http));
+    client_send(&client, request, sizeof(request) - 1);
+    while ((proposal = fake_node_stalled()) == NULL)
+        usleep(1000);
+    proposal->result->has_set_rules = false;
+    unit_clock_add(NODE_LATE_MS + 1);
+    fake_node_end_call(proposal);
+
+    ck_assert(client_read(&client, UNIT_WAIT_MS));
+    ck_assert_int_eq(client.status, 503);
+    ck_assert_uint_eq(fake_node_commands(node), 1);
+    unit_clock_run();
+    client_close(&client);
+    stop();
+}
+END_TEST
+
 enum { CONNECTIONS_MAX = 1024, ROUNDS = 4 };
 
 /* All connections have a request in progress at the same time, several times. */
@@ -737,6 +764,6 @@ Suite *suite_slow(void)
                       pending_deletes_of_one_node_do_not_hide_those_of_another,
                       a_waiting_tail_leaves_its_loop_to_read_the_disk, client_leaves_long_work,
                       a_waiting_tail_leaves_its_loop_to_read_the_disk, an_abandoned_delete_does_not_begin,
-                      an_abandoned_rule_is_not_proposed_again, slow_reads_of_the_server_do_not_end_an_export, busy_128,
-                      busy_256, busy_512, busy_1024);
+                      an_abandoned_rule_is_not_proposed_again, a_late_rule_is_not_proposed_again,
+                      slow_reads_of_the_server_do_not_end_an_export, busy_128, busy_256, busy_512, busy_1024);
 }

@@ -22,7 +22,10 @@ Suite *suite_attest(void);
 Suite *suite_real(void);
 Suite *suite_delete_job(void);
 Suite *suite_erasure(void);
+Suite *suite_lost_row(void);
+Suite *suite_late(void);
 
 UNIT_MAIN(suite_tail, suite_single, suite_limits, suite_three, suite_catchup, suite_check, suite_handover,
           suite_retention, suite_place, suite_member, suite_member_requests, suite_time, suite_last_backup, suite_space,
-          suite_verdict, suite_query, suite_tune, suite_attest, suite_real, suite_delete_job, suite_erasure)
+          suite_verdict, suite_query, suite_tune, suite_attest, suite_real, suite_delete_job, suite_erasure,
+          suite_lost_row, suite_late)

@@ -479,13 +479,13 @@ START_TEST(a_consumer_that_does_not_confirm_becomes_overdue)
 }
 END_TEST
 
-/* Sends must not wait behind the ENDs of all jobs. */
+/* Sends must not wait behind the ENDs of all jobs. A single node has no witness, which would space them out. */
 START_TEST(a_backlog_ends_in_steps)
 {
     enum { JOBS = 600 };
     char name[32];
     node_id leader;
-    struct world *world = test_world(3, &leader);
+    struct world *world = test_world(1, &leader);
     world->machines[leader].is_background_stalled = true;
     for (int i = 0; i < JOBS; i++) {
         snprintf(name, sizeof(name), "job-%d", i);
@@ -496,7 +496,7 @@ START_TEST(a_backlog_ends_in_steps)
     world_run(world, 5000);
     const struct group *group = &world_node(world, leader)->groups[0];
     raft_index before = group->applied;
-    world->weather.delay_ms = 20;
+    world->machines[leader].slow_ms = 20;
     world->machines[leader].is_background_stalled = false;
     for (int ms = 0; ms < 10000 && group->applied < before + JOBS; ms++) {
         world_run(world, 1);

@@ -1,0 +1,270 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* One of three replicas loses a row without a checksum error. No erasure is proven while a replica has its messages. */
+#include <stdio.h>
+#include <string.h>
+
+#include "helpers.h"
+#include "memdisk_internal.h"
+#include "msg/jobs.h"
+#include "store/internal.h"
+#include "store/raw.h"
+
+Suite *suite_lost_row(void);
+
+enum { NODES = 3, STEP_MS = 50, SETTLE_MS = 3000, PROOF_MS = 120000 };
+enum erasure { OF_USER, OF_PREFIX, OF_MESSAGE, ERASURES };
+
+static struct blob *encode_erasure(enum erasure erasure)
+{
+    if (erasure == OF_MESSAGE)
+        return test_erase("room", 5);
+
+    struct command command = {
+        .kind = COMMAND_DELETE_JOB,
+        .delete_job = {.step = DELETE_JOB_BEGIN, .job = bytes_of_string("delete-1"), .erases = true}};
+    if (erasure == OF_USER)
+        command.delete_job.selection.from_uid = bytes_of_string("ann");
+    else
+        command.delete_job.selection =
+            (struct selection){.channel_prefix = bytes_of_string("dm-"), .forget_channels = true};
+    return command_encode(&command);
+}
+
+/* Ann has the odd seqs of "room", and all of "dm-ann", "dm-ann-2" and "anna". Three deletes are not purged yet. */
+static struct world *world_with_messages(void)
+{
+    node_id leader;
+    struct world *world = test_world(NODES, &leader);
+    for (int seq = 1; seq <= 5; seq++)
+        test_commit(world, leader, 0, test_append_as(seq % 2 == 1 ? "ann" : "bob", "room"));
+    test_commit(world, leader, 0, test_append_as("ann", "dm-ann"));
+    test_commit(world, leader, 0, test_append_as("ann", "dm-ann-2"));
+    test_commit(world, leader, 0, test_append_as("ann", "anna"));
+    test_commit(world, leader, 0, test_append_as("bob", "other"));
+
+    test_commit(world, leader, 0, test_delete("room", 1, 1));
+    test_commit(world, leader, 0, test_delete("dm-ann-2", 1, 1));
+    test_commit(world, leader, 0, test_delete("other", 1, 1));
+    world_run(world, SETTLE_MS);
+    return world;
+}
+
+/* Copies the key of a family's row with this number. False: there are not so many. */
+static bool find_key(const struct memdisk *disk, enum store_family family, uint64_t number, struct store_key *ret)
+{
+    for (struct memtable_node *node = disk->tables[family].head[0]; node != NULL; node = node->next[0]) {
+        if (memtable_visible(node, disk->seq) == NULL || number-- > 0)
+            continue;
+        ret->len = (uint32_t)memtable_key(node).len;
+        memcpy(ret->data, memtable_key(node).data, ret->len);
+        return true;
+    }
+    return false;
+}
+
+static void lose_row(struct world *world, node_id id, enum store_family family, const struct store_key *key)
+{
+    struct machine *machine = &world->machines[id];
+    world_stop(world, id);
+    ck_assert_int_eq(machine_open_store(machine, true, NULL), OK);
+    struct store_batch *batch = store_batch_new(machine->store);
+    store_batch_remove(batch, family, key);
+    ck_assert_int_eq(store_write(machine->store, batch, true, NULL), OK);
+    store_batch_free(batch);
+    store_close(machine->store);
+    machine->store = NULL;
+
+    test_start(world, id);
+    world_run(world, SETTLE_MS);
+}
+
+static void make_leader(struct world *world, node_id id)
+{
+    struct test_call call;
+    ck_assert_int_eq(test_call_transfer(world, world_elect(world, 0), &call, 0, id, TEST_CALL_MS), OK);
+    test_wait_ok(world, &call, TEST_CALL_MS);
+    test_call_done(&call);
+}
+
+/* Starts the erasure, and repeats it as a client would if the damage makes it fail. */
+static void erase(struct world *world, enum erasure erasure)
+{
+    for (int attempt = 0;; attempt++) {
+        struct test_call call;
+        ck_assert_int_lt(attempt, 10);
+        ck_assert_int_eq(
+            test_call_command(world, world_elect(world, 0), &call, 0, encode_erasure(erasure), TEST_CALL_MS), OK);
+        test_wait(world, &call, 2 * TEST_CALL_MS);
+        bool has_begun = call.call.err == OK && call.call.result->deleted.err == OK;
+        test_call_done(&call);
+        if (has_begun)
+            return;
+        world_run(world, SETTLE_MS);
+    }
+}
+
+/* Whether some node would sign a certificate. */
+static bool is_proven(struct world *world, enum erasure erasure)
+{
+    bool ret = false;
+    for (node_id id = 1; id <= NODES; id++) {
+        struct msg *msg = node_msg(world_node(world, id));
+        struct msg_slot_state state;
+        struct msg_delete_jobs running;
+        struct arena arena;
+        arena_init(&arena);
+        bool is_read =
+            msg_get_slot_state(msg, 0, &state, NULL) == OK &&
+            msg_list_delete_jobs(msg, &(struct msg_jobs_query){.list = MSG_JOBS_RUNNING}, &arena, &running, NULL) == OK;
+        ret |= is_read && (erasure == OF_MESSAGE || running.count == 0) && state.erase != 0 &&
+               state.proven.erased >= state.erase;
+        arena_done(&arena);
+    }
+    return ret;
+}
+
+struct search {
+    enum erasure erasure;
+    const struct store_key *lost; /* its bytes are gone, whatever the disk of the test remembers */
+    uint32_t found;
+};
+
+static void count_if_erased(struct bytes key, uint64_t version, void *arg)
+{
+    struct search *search = arg;
+    struct channel channel;
+    uint64_t seq;
+    (void)version;
+    ck_assert(store_message_key_parse(key, &channel, &seq));
+
+    bool is_room = channel_is_equal(channel, test_channel("room"));
+    bool covers[] = {[OF_USER] = is_room ? seq % 2 == 1 : !channel_is_equal(channel, test_channel("other")),
+                     [OF_PREFIX] = bytes_has_prefix(channel.id, bytes_of_string("dm-")),
+                     [OF_MESSAGE] = is_room && (seq == 1 || seq == 5)};
+    search->found += covers[search->erasure] && (search->lost == NULL || !bytes_is_equal(key, key_bytes(search->lost)));
+}
+
+/* Counts the erased messages in the files of a node, whether they can be read or not. */
+static uint32_t count_erased(struct memdisk *disk, enum erasure erasure, const struct store_key *lost)
+{
+    struct search search = {.erasure = erasure, .lost = lost};
+    struct store_key key;
+    for (uint64_t i = 0; find_key(disk, STORE_MESSAGES, i, &key); i++)
+        count_if_erased(key_bytes(&key), 0, &search);
+    memdisk_visit_leftovers(disk, count_if_erased, &search);
+    return search.found;
+}
+
+static bool has_channel(struct world *world, node_id id, const char *name)
+{
+    struct store_value value;
+    store_value_init(&value);
+    enum err err =
+        store_get_channel(world->machines[id].store, NULL, 0, test_channel(name), &value, &(struct row_channel){0});
+    store_value_done(&value);
+    return err == OK;
+}
+
+static void expect_true_proof(struct world *world, enum erasure erasure, const struct store_key *lost, const char *what)
+{
+    for (uint64_t waited_ms = 0; !is_proven(world, erasure); waited_ms += STEP_MS) {
+        ck_assert_msg(waited_ms < PROOF_MS, "%s: no proof", what);
+        world_run(world, STEP_MS);
+    }
+
+    for (node_id id = 1; id <= NODES; id++) {
+        uint32_t left = count_erased(world->machines[id].disk, erasure, lost);
+        ck_assert_msg(left == 0, "%s: node %u has %u erased messages", what, (unsigned)id, left);
+        bool has_name = has_channel(world, id, "dm-ann") || has_channel(world, id, "dm-ann-2");
+        ck_assert_msg(erasure == OF_MESSAGE || !has_name, "%s: node %u has her channel", what, (unsigned)id);
+    }
+}
+
+START_TEST(an_erasure_forgets_the_channels_that_are_named_after_its_user)
+{
+    struct world *world = world_with_messages();
+    ck_assert_uint_eq(count_erased(world->machines[1].disk, OF_USER, NULL), 6);
+    erase(world, OF_USER);
+    expect_true_proof(world, OF_USER, NULL, "no loss");
+    ck_assert(has_channel(world, 1, "room"));
+    ck_assert(has_channel(world, 1, "anna"));
+    world_free(world);
+}
+END_TEST
+
+/* _i: the kind of erasure, and whether node 1, which loses the row, leads. */
+START_TEST(no_lost_row_makes_a_proof_false)
+{
+    enum erasure erasure = _i / 2;
+    node_id leader = _i % 2 == 0 ? 1 : 2;
+    uint32_t tried = 0;
+    for (enum store_family family = STORE_MESSAGES; family < STORE_FAMILIES; family++) {
+        for (uint64_t row = 0;; row++, tried++) {
+            struct world *world = world_with_messages();
+            struct store_key key;
+            if (!find_key(world->machines[1].disk, family, row, &key)) {
+                world_free(world);
+                break;
+            }
+
+            char what[64];
+            (void)snprintf(what, sizeof(what), "family %d, row %u", family, (unsigned)row);
+            lose_row(world, 1, family, &key);
+            make_leader(world, leader);
+            erase(world, erasure);
+            expect_true_proof(world, erasure, family == STORE_MESSAGES ? &key : NULL, what);
+            world_free(world);
+        }
+    }
+    ck_assert_uint_ge(tried, 25);
+}
+END_TEST
+
+/* Ann has written in more channels than one END handles. The leader lacks the row of one, which is empty, so the
+ * witness finds nothing. The leader's first END stops one row later than that of the others. */
+START_TEST(a_job_that_ends_in_parts_leaves_no_user_row)
+{
+    enum { CHANNELS = WORK_JOB_USER_ROWS + 100, AT_ONCE = 505 };
+    static char names[AT_ONCE][16];
+    static struct command_part parts[AT_ONCE];
+    const struct message_body message = {.from_uid = bytes_of_string("ann"), .payload = bytes_of_string("text")};
+    node_id leader;
+    struct world *world = test_world(NODES, &leader);
+    for (int first = 0; first < CHANNELS; first += AT_ONCE) {
+        for (int i = 0; i < AT_ONCE; i++) {
+            (void)snprintf(names[i], sizeof(names[i]), "c%05d", first + i);
+            parts[i] = (struct command_part){test_channel(names[i]), .messages = &message, .messages_count = 1};
+        }
+        test_commit(world, leader, 0, command_encode(&(struct command){COMMAND_APPEND, .append = {parts, AT_ONCE}}));
+    }
+    test_commit(world, leader, 0, test_delete("c00000", 1, 1));
+    world_run(world, SETTLE_MS);
+
+    struct store_key key;
+    ck_assert(find_key(world->machines[1].disk, STORE_USERS, 0, &key));
+    lose_row(world, 1, STORE_USERS, &key);
+    make_leader(world, 1);
+    erase(world, OF_USER);
+    expect_true_proof(world, OF_USER, NULL, "in parts");
+
+    for (node_id id = 1; id <= NODES; id++) {
+        struct store_iter *iter =
+            store_iter_user_channels(world->machines[id].store, NULL, 0, message.from_uid, (struct channel){0});
+        ck_assert_msg(!store_iter_next(iter), "node %u has her name", (unsigned)id);
+        ck_assert_int_eq(store_iter_done(iter), OK);
+    }
+    world_free(world);
+}
+END_TEST
+
+Suite *suite_lost_row(void)
+{
+    Suite *suite = suite_create("lost_row");
+    TCase *tcase = tcase_create("lost_row");
+    tcase_set_timeout(tcase, 120);
+    tcase_add_test(tcase, an_erasure_forgets_the_channels_that_are_named_after_its_user);
+    tcase_add_loop_test(tcase, no_lost_row_makes_a_proof_false, 0, 2 * ERASURES);
+    tcase_add_test(tcase, a_job_that_ends_in_parts_leaves_no_user_row);
+    suite_add_tcase(suite, tcase);
+    return suite;
+}
