@@ -8,14 +8,18 @@ on:
 permissions:
   contents: read
 jobs:
-  # The newest RocksDB that the build accepts. This fails when Debian testing gets a newer one: see "Another RocksDB" in
+  # Each RocksDB that the build accepts. This fails when Debian testing gets a newer one: see "Another RocksDB" in
   # CONTRIBUTING.md.
-  testing:
+  rocksdb:
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [bookworm, trixie, testing]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
-      - run: make platform-check SUITE=testing GOALS="demo rocksdb-check"
+      - run: make platform-check SUITE=${{ matrix.suite }} GOALS="demo rocksdb-check"
   nightly:
     name: ${{ matrix.command }}
     strategy:
