@@ -327,7 +327,9 @@ def test_channel_names(daemon):
 def test_an_optional_member_of_a_send_may_be_null(daemon):
     client, path = Client(daemon), "/v1/channels/2/unset/messages"
     of_send = dict.fromkeys("payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl".split())
-    of_import = "message_seq import_position version edited_at expires_at topic setting header deleted_range skipped_range"
+    of_import = (
+        "message_seq import_position version edited_at expires_at topic setting header deleted_range skipped_range"
+    )
     of_batch = of_send | dict.fromkeys(of_import.split())
     hole = {"payload": None, "deleted_range": {"start_seq": 3, "end_seq": 3}}
     with_channel = {"payload": "a", "channel_type": 2, "channel_id": "unset"}
