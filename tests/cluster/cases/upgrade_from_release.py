@@ -65,6 +65,19 @@ def upgrade_single_node(context, users):
     equal(node.stop(), 0, "the exit code")
 
 
+def finish(context, cluster):
+    """As context.finish, but without the channels of use_features, which the history does not have."""
+    context.loads[0].stop()
+    cluster.settle()
+    context.read_all(cluster)
+    context.refuse_alarms(cluster)
+    dumps = context.stop_and_dump(cluster)
+    for kinds in (kinds for dump in dumps for kinds in dump.rows.values()):
+        for rows in kinds.values():
+            rows[:] = [row for row in rows if row.get("channel_type") != 3]
+    context.judge(dumps)
+
+
 def run(context):
     if not os.access(RELEASED, os.X_OK):
         raise Skip(f"no {RELEASED}: make cluster-tools, in a clone with its history")
@@ -93,4 +106,4 @@ def run(context):
     equal(wait_job(cluster.nodes[0], f"/v1/jobs/{job}")["state"], "done", "the check")
     for node in cluster.nodes:
         check("diverged" not in node.log_text(), f"node {node.id} has found another digest")
-    context.finish(cluster)
+    finish(context, cluster)
