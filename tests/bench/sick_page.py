@@ -119,7 +119,9 @@ def calm_lines(report, cases):
             "In the next cases no node is worse than the others, so moving leaders would not help. The table shows the"
             " failed requests and the moves of leaders in the whole run. The target is that no more requests fail than"
             " with a build that does not compare its nodes (no rule), and that no leader moves twice. In a rolling"
-            " restart, each replica may hand over its slot and get it back."
+            " restart, each replica may hand over its slot and get it back. With 4,096 more clients, the failed"
+            " requests are sends that an overloaded node refuses (`queue_full`). Their number varies widely between"
+            " runs of one build, so that comparison can go either way."
         ),
         *table(report, cases, "case", columns, lambda run: f"{run['failed']:,} failed, {run['moves']:,} moves"),
     ]
