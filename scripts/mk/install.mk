@@ -78,6 +78,7 @@ next_needs = $(foreach file,$(NEXT_FILES),$(if $(filter $(firstword $(subst /, ,
              $(call main_sources,$(1))
 NEXT_PROGRAMS := $(PROGRAMS:%=$(BUILD)/next/bin/%)
 
+$(call objects_of,$(NEXT_FILES)): VERSION
 $(BUILD)/next/%.o: %.c VERSION
 	@mkdir -p $(@D)
 	$(say) CC "$< ($(NEXT_VERSION))"
