@@ -515,8 +515,3 @@ uint32_t node_feature_level(const struct node *node)
 {
     return node->options.feature_level;
 }
-
-bool node_level_is_reached(const struct node *node, uint32_t level)
-{
-    return node->published_level >= level;
-}

@@ -47,11 +47,11 @@ struct node {
     /* Set by stats.c, so that lower layers can call it. Publishes the groups that have changed to other threads. */
     void (*publish_groups)(struct node *node);
 
-    bool is_failed;       /* node_fail was called: nothing is sent or written any more */
+    bool is_failed;          /* node_fail was called: nothing is sent or written any more */
     bool has_announced_stop; /* it has told its cores and its peers of will_stop */
-    bool has_begun_drain; /* the node drains, and has begun to transfer its leaderships */
-    bool is_ending;       /* node_end_calls was called: open calls are ended, new ones are refused */
-    bool is_publish_due;  /* stats.c must copy the state for other threads at the end of this turn */
+    bool has_begun_drain;    /* the node drains, and has begun to transfer its leaderships */
+    bool is_ending;          /* node_end_calls was called: open calls are ended, new ones are refused */
+    bool is_publish_due;     /* stats.c must copy the state for other threads at the end of this turn */
     /* Thread: any */
     atomic_bool will_stop;         /* node_announce_stop was called */
     atomic_bool draining;          /* node_drain was called: new calls are refused */

@@ -156,3 +156,8 @@ node_id group_node_to_ask(const struct group *group)
     }
     return unwilling != 0 ? unwilling : other_leader;
 }
+
+bool node_level_is_reached(const struct node *node, uint32_t level)
+{
+    return node->published_level >= level;
+}

@@ -376,7 +376,8 @@ START_TEST(a_channel_row_with_oversized_settings_is_damage)
 {
     struct rig rig = {0};
     rig_open_memory(&rig);
-    const struct row_channel row = {.retention = bytes_of_string("more bytes than any retention limits and their index have"),
+    const struct row_channel row = {.retention =
+                                        bytes_of_string("more bytes than any retention limits and their index have"),
                                     .skipped = bytes_of_string("\1\1")};
     struct store_batch *batch = store_batch_new(rig.store);
     store_put_channel(batch, room_slot(), channel_of("room"), &row);
