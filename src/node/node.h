@@ -515,6 +515,9 @@ const struct certificate_key *node_key(const struct node *node);
 /* Returns the cluster time in milliseconds since 1970. node, msg and http use only this time, not the wall clock.
  * Thread: any */
 uint64_t node_time_ms(const struct node *node);
+/* Returns the cluster time without a jump ahead that no operator has accepted. A restore trusts the dates of its sources,
+ * so they have this time. Thread: any */
+uint64_t node_trusted_ms(const struct node *node);
 /* Returns the cluster time minus age_ms, as the cutoff for everything that expires. Returns 0 if nothing may expire
  * now, because no majority confirms the time or because the time has jumped. Thread: any */
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms);

@@ -18,6 +18,7 @@ struct file {
 struct restore {
     struct restore_options options;
     struct restore_plan plan;
+    uint64_t trusted_ms;           /* the time that the new cluster trusts */
     const char *first_source_name; /* name of the first source, which determines the plan's cluster */
     struct cluster_identity clusters[RESTORE_SOURCES_MAX]; /* of each source */
     bool is_empty[RESTORE_SOURCES_MAX];                    /* the source is a node that has only started empty */

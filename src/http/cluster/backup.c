@@ -44,7 +44,7 @@ static void start_slot_read(struct request *req, struct stream *stream, request_
 {
     /* The backup states that it has every write that was acknowledged before known_ms. That holds only if the time is
      * taken before the read begins. */
-    stream->head.known_ms = node_time_ms(http_node(req->http));
+    stream->head.known_ms = node_trusted_ms(http_node(req->http));
     stream->stage = STAGE_OPEN_SLOT;
     request_prepare_read(req, &req->call, stream->head.slot, NODE_LINEARIZABLE);
     req->call.deadline_ms =

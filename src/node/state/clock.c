@@ -14,6 +14,11 @@ uint64_t node_time_ms(const struct node *node)
     return at_offset(node, atomic_load(&node->clock.offset_ms));
 }
 
+uint64_t node_trusted_ms(const struct node *node)
+{
+    return at_offset(node, atomic_load(&node->clock.offset_ms) - (int64_t)atomic_load(&node->clock.untrusted_ms));
+}
+
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms)
 {
     uint64_t now_ms = at_offset(node, atomic_load(&node->clock.expiry_offset_ms));

@@ -15,6 +15,7 @@
 struct node_clock {
     atomic_int_fast64_t offset_ms;
     atomic_int_fast64_t expiry_offset_ms; /* offset_ms while data may expire, else TIME_NO_OFFSET */
+    atomic_uint_fast64_t untrusted_ms;    /* how far the time has jumped ahead without an operator's consent */
     atomic_bool is_known;                 /* see time_is_known */
     bool is_lacking;                      /* see time_is_lacking */
 };

@@ -7,7 +7,8 @@
  * 2. A clock *step* (a change of more than TIME_STEP_MS) is followed only when it has lasted for TIME_FRESH_MS.
  *    Replies can be that old, so two clocks that are wrong one after the other could look like a majority. While a
  *    forward step is pending, the node proposes nothing: its machine may have been suspended, and messages with the
- *    old time would expire early.
+ *    old time would expire early. For the same reason, a step back by more than TIME_JUMP_MS behind the trusted time
+ *    (rule 4) stays pending until an operator clears the alarm clock_jumped.
  * 3. Data expires only while a majority confirms the time.
  * 4. The *brake*: nothing expires while the time is more than TIME_JUMP_MS ahead of the *trusted time*. That advances
  *    only with the boot clock, so steps add up. A node takes over the latest trusted time of the members that reply.
@@ -58,10 +59,11 @@ struct cluster_time {
     bool was_ever_confirmed;        /* rule 1: a majority has agreed at least once since the start */
     int64_t step_offset_ms;         /* rule 2: the offset that the majority reported last */
     uint64_t step_since_ms;         /* rule 2: boot clock when the pending step began; 0: none is pending */
+    bool refuses_step;              /* rule 2: the pending step waits for an operator */
     uint64_t trusted_ms, stored_ms; /* rule 4: the trusted time, and its value on disk; 0: none */
-    uint64_t
-        advanced_ms; /* rule 4: boot clock when trusted_ms last advanced; 0: nothing could expire since the start */
-    uint64_t confirmed_ms; /* rule 4: boot clock when a majority first agreed */
+    uint64_t started_with_ms;       /* rule 4: stored_ms at the start */
+    uint64_t advanced_ms;           /* rule 4: boot clock when trusted_ms last advanced; 0: not since the start */
+    uint64_t confirmed_ms;          /* rule 4: boot clock when a majority first agreed */
     bool is_braked;
     /* Rule 4: a node has watched the clocks since the trusted time, so the cluster was not just off. That is stored while
      * the node is braked. */
@@ -216,6 +218,49 @@ static struct poll summarize_clocks(const struct node *node)
 
 /* ---- the rules ------------------------------------------------------------------------------- */
 
+/* Returns the trusted time as of now, but no later than the cluster time; 0: there is none. */
+static uint64_t trusted_now(const struct node *node)
+{
+    const struct cluster_time *time = node->time;
+    uint64_t passed_ms = time->advanced_ms == 0 ? 0 : boot_now(node) - time->advanced_ms;
+    return MIN(time->trusted_ms + passed_ms, node_time_ms(node));
+}
+
+static void raise_jump_alarm(struct node *node, int64_t step_ms)
+{
+    uint64_t size_ms = (uint64_t)llabs(step_ms);
+    bool has_days = size_ms >= 2 * (uint64_t)TIME_DAY_MS;
+    uint64_t unit_ms = has_days ? TIME_DAY_MS : 60000;
+    log_warn("node", "the time has jumped, nothing expires until the alarm is cleared", "ahead_ms=%" PRId64, step_ms);
+    alarm_raise(node, NODE_ALARM_CLOCK_JUMPED,
+                "nothing expires, because the %s by %" PRIu64
+                " %s: correct the clocks if they are wrong, otherwise run "
+                "'lethectl alarm clear %" PRIu64 "-clock_jumped'",
+                step_ms > 0 ? "time has jumped ahead" : "clocks have jumped back", (size_ms + unit_ms / 2) / unit_ms,
+                has_days ? "days" : "minutes", (uint64_t)node->options.id);
+}
+
+/* Whether a time is so early that it needs an operator (rule 2). Soon after a start, the clocks may take back what the
+ * node has accepted as the time for which it was off: NTP corrects a wrong hardware clock then. */
+static bool is_far_back(const struct node *node, int64_t offset_ms)
+{
+    const struct cluster_time *time = node->time;
+    uint64_t earliest_ms = trusted_now(node);
+    if (time->started_with_ms != 0 && boot_now(node) - time->confirmed_ms < TIME_HOUR_MS)
+        earliest_ms = MIN(earliest_ms, time->started_with_ms);
+    return (int64_t)boot_now(node) + offset_ms + TIME_JUMP_MS < (int64_t)earliest_ms;
+}
+
+static void set_refuses_step(struct node *node, bool refuses_step, int64_t step_ms)
+{
+    struct cluster_time *time = node->time;
+    if (refuses_step && !time->refuses_step)
+        raise_jump_alarm(node, step_ms);
+    else if (!refuses_step && time->refuses_step && !time->is_braked)
+        alarm_end(node, NODE_ALARM_CLOCK_JUMPED);
+    time->refuses_step = refuses_step;
+}
+
 /* Adjusts the offset by rules 1 and 2, and decides whether the time is known. Returns whether it is confirmed. */
 static bool follow_majority(struct node *node, const struct poll *poll)
 {
@@ -231,7 +276,8 @@ static bool follow_majority(struct node *node, const struct poll *poll)
         time->step_since_ms = boot_now(node);
     time->step_offset_ms = poll->median_offset_ms;
     bool is_step_pending = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS;
-    bool is_confirmed = poll->is_agreed && !is_step_pending;
+    set_refuses_step(node, is_step && !is_step_pending && is_far_back(node, poll->median_offset_ms), ahead_ms);
+    bool is_confirmed = poll->is_agreed && !is_step_pending && !time->refuses_step;
 
     if (!time->was_ever_confirmed) {
         /* No majority had agreed before this poll, so the node has timestamped nothing yet, and may change its time
@@ -268,18 +314,6 @@ static void advance_trusted(struct node *node, uint64_t now_ms)
         time->trusted_ms = MIN(now_ms, time->trusted_ms + passed_ms + passed_ms / TIME_DRIFT_DIVISOR);
 }
 
-static void raise_jump_alarm(struct node *node, uint64_t ahead_ms)
-{
-    bool has_days = ahead_ms >= 2 * TIME_DAY_MS;
-    uint64_t unit_ms = has_days ? TIME_DAY_MS : 60000;
-    log_warn("node", "the time has jumped ahead, nothing expires until the alarm is cleared", "ahead_ms=%" PRIu64,
-             ahead_ms);
-    alarm_raise(node, NODE_ALARM_CLOCK_JUMPED,
-                "nothing expires, because the time has jumped ahead by %" PRIu64 " %s: correct the clocks if they "
-                "are wrong, otherwise run 'lethectl alarm clear %" PRIu64 "-clock_jumped'",
-                (ahead_ms + unit_ms / 2) / unit_ms, has_days ? "days" : "minutes", (uint64_t)node->options.id);
-}
-
 /* Sets or releases the brake (rule 4). Call it only while a majority confirms the time. */
 static void update_brake(struct node *node, const struct poll *poll)
 {
@@ -295,7 +329,7 @@ static void update_brake(struct node *node, const struct poll *poll)
 
     bool has_jumped = now_ms > time->trusted_ms + TIME_JUMP_MS;
     if (has_jumped && !time->is_braked)
-        raise_jump_alarm(node, now_ms - time->trusted_ms);
+        raise_jump_alarm(node, (int64_t)(now_ms - time->trusted_ms));
     else if (!has_jumped && time->is_braked)
         alarm_end(node, NODE_ALARM_CLOCK_JUMPED);
 
@@ -369,7 +403,7 @@ static void store_trusted(struct node *node)
 static void update_alarms(struct node *node, const struct poll *poll, bool is_confirmed)
 {
     const char *effect = time_is_known(node) ? "nothing expires" : "writes are refused and nothing expires";
-    if (is_confirmed) {
+    if (is_confirmed || node->time->refuses_step) {
         alarm_end(node, NODE_ALARM_CLOCK_UNCONFIRMED);
     } else if (poll->is_agreed) {
         /* A majority agrees, but not for long enough yet, for example after a step (rule 2). */
@@ -428,6 +462,9 @@ static void apply_rules(struct node *node)
     bool may_expire = is_confirmed && !time->is_braked;
     atomic_store(&node->clock.expiry_offset_ms, may_expire ? atomic_load(&node->clock.offset_ms) : TIME_NO_OFFSET);
 
+    uint64_t trusted_ms = trusted_now(node), ahead_ms = node_time_ms(node) - trusted_ms;
+    atomic_store(&node->clock.untrusted_ms, trusted_ms != 0 && ahead_ms > TIME_JUMP_MS ? ahead_ms : 0);
+
     update_is_lacking(node, &poll);
     store_trusted(node);
     update_alarms(node, &poll, is_confirmed);
@@ -453,10 +490,12 @@ bool time_turn(struct node *node)
                 send_clock(node, &node->peers[i], /* answered_ms */ 0);
     }
 
-    /* An operator who clears the alarm accepts the current time (rule 4). */
-    bool is_alarm_cleared = time->is_braked && !alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED);
+    /* An operator who clears the alarm accepts the time of the clocks (rules 2 and 4). */
+    bool is_alarm_cleared = (time->is_braked || time->refuses_step) && !alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED);
     if (is_alarm_cleared) {
-        time->is_braked = false;
+        if (time->refuses_step)
+            atomic_store(&node->clock.offset_ms, time->step_offset_ms);
+        time->is_braked = time->refuses_step = false;
         time->trusted_ms = node_time_ms(node);
     }
 
@@ -496,7 +535,7 @@ enum err time_boot(struct node *node, struct why *why)
     if (err == OK) {
         struct reader reader = reader_of(bytes);
         uint64_t stored_ms = reader_le64(&reader);
-        node->time->trusted_ms = node->time->stored_ms = MIN(stored_ms, TIME_MAX_MS);
+        node->time->trusted_ms = node->time->stored_ms = node->time->started_with_ms = MIN(stored_ms, TIME_MAX_MS);
         node->time->is_watched = node->time->is_stored_as_watched = reader_left(&reader) > 0;
     }
     store_value_done(&value);

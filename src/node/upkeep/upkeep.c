@@ -92,7 +92,7 @@ void upkeep_each_second(struct node *node)
         group_log_each_second(group, time_ms);
         dedup_generation_each_second(group, time_ms);
         delete_log_each_second(group);
-        current_each_second(group, time_ms);
+        current_each_second(group, node_trusted_ms(node));
     }
 
     expiry_each_second(node);

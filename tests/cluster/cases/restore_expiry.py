@@ -10,8 +10,8 @@ from tests.lib.preload import Preload
 from tests.lib.rescue import back_up, back_up_since, restore
 
 TITLE = "a restore has the newest rules, and deletes what is due before the first read"
-CI_SECONDS = 6
-SECONDS = 6
+CI_SECONDS = 12
+SECONDS = 12
 CHANNELS = 20
 
 
@@ -23,16 +23,28 @@ def restore_a_year_later(context):
     backup = back_up(context, [node], "quarter")
     node.stop()
 
-    node = restore(context, "ahead", [backup], 4)
-    clock = Preload(node)
-    clock.clock(365 * 86400)
-    node.start(clock.wrapper).wait_ready()
-
     def count():
         return node.insist("POST", "/v1/messages:count", {"channel_type": 2}, expect=200).json["message_count"]
 
-    stays(lambda: count() == 2 * CHANNELS, 2, "nothing expires")
-    equal([alarm["kind"] for alarm in node.alarms() if alarm["kind"].startswith("clock")], ["clock_jumped"])
+    def restore_ahead(name, source):
+        restored = restore(context, name, [source], 4)
+        clock = Preload(restored)
+        clock.clock(365 * 86400)
+        return restored.start(clock.wrapper).wait_ready()
+
+    def expect_brake():
+        stays(lambda: count() == 2 * CHANNELS, 2, "nothing expires")
+        equal([alarm["kind"] for alarm in node.alarms() if alarm["kind"].startswith("clock")], ["clock_jumped"])
+
+    node = restore_ahead("ahead", backup)
+    expect_brake()
+
+    # What that node leaves does not vouch for its time either.
+    for name, source in ("again", back_up(context, [node], "braked")), ("directory", node.data_dir):
+        node.stop()
+        node = restore_ahead(name, source)
+        expect_brake()
+
     node.ask("POST", "/v1/alarms/1-clock_jumped:clear", {}, expect=200)
     wait_until(lambda: count() == CHANNELS, PATIENCE, "the ttl has ended")
     node.stop()

@@ -193,14 +193,35 @@ START_TEST(a_weekend_switched_off_needs_no_operator)
 }
 END_TEST
 
-START_TEST(a_step_back_and_its_correction_are_no_jump)
+/* Messages with the earlier time would expire at the correction. _i: the nodes. */
+START_TEST(a_long_step_back_is_not_followed)
 {
-    struct world *world = time_world(1);
-    shift_all(world, -2 * DAY_MS);
-    world_run(world, 60000);
+    struct world *world = time_world(_i == 0 ? 1 : 3);
+    for (int step = 1; step <= 2; step++) {
+        shift_all(world, -step * 3 * DAY_MS);
+        world_run(world, 60000);
+        expect_brake(world, true);
+        expect_true_time(world, 1);
+    }
+    expect_alarm(world, 1, NODE_ALARM_CLOCK_JUMPED, "jumped back by 6 days");
+
     shift_all(world, 0);
     world_run(world, 15000);
     expect_brake(world, false);
+    expect_true_time(world, 1);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_clock_that_was_ahead_at_the_start_is_corrected_without_an_operator)
+{
+    struct world *world = time_world(3);
+    shift_all(world, 8 * HOUR_MS);
+    restart_all(world);
+    shift_all(world, 0);
+    world_run(world, 15000);
+    expect_brake(world, false);
+    expect_true_time(world, 1);
     world_free(world);
 }
 END_TEST
@@ -232,6 +253,9 @@ START_TEST(retries_are_forgotten_after_a_step_back)
     world_run(world, 3000);
     shift_all(world, 0);
     world_run(world, 15000);
+    ck_assert_int_eq(node_clear_alarm(world_node(world, 1), NODE_ALARM_CLOCK_JUMPED, NULL), OK);
+    world_run(world, 2000);
+    expect_true_time(world, 1);
     ck_assert(!is_retry(world, "no-2"));
     /* For a while, it could also be this node whose time is wrong. */
     world_run(world, 30000);
@@ -255,7 +279,8 @@ Suite *suite_time(void)
     tcase_add_loop_test(tcase, steps_add_up_and_their_brake_survives_a_restart, 0, 2);
     tcase_add_test(tcase, a_node_that_was_down_during_a_step_does_not_release_the_brake);
     tcase_add_test(tcase, a_weekend_switched_off_needs_no_operator);
-    tcase_add_test(tcase, a_step_back_and_its_correction_are_no_jump);
+    tcase_add_loop_test(tcase, a_long_step_back_is_not_followed, 0, 2);
+    tcase_add_test(tcase, a_clock_that_was_ahead_at_the_start_is_corrected_without_an_operator);
     tcase_add_test(tcase, retries_are_forgotten_after_a_step_back);
     suite_add_tcase(suite, tcase);
     return suite;
