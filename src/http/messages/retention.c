@@ -11,6 +11,7 @@
 #include "text/jwrite.h"
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
+#include "sys/clock.h"
 #include "text/times.h"
 #include "wire/command.h"
 #include "wire/level.h"
@@ -151,20 +152,26 @@ void retention_get_run(struct request *req)
 }
 
 /* ---- PUT and DELETE ------------------------------------------------------------------------------------ */
+static void read_for_change(struct request *req);
+
+/* A command that another one has overtaken is made again, unless the request is late: its client may have given up. */
 static void reply_after_command(struct request *req)
 {
     const struct limits_request *state = req->state;
-    reply_set_applied_header(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
 
     struct why why;
     enum err err = req->call.result->deleted.err;
     msg_result_free(req->call.result);
-    if (err == OK)
+    if (err == OK) {
+        reply_set_applied_header(req, req->call.applied_index);
         reply_limits(req, state, /* dry_run_counts */ NULL);
-    else
+    } else if (clock_mono_ms() - req->started_us / 1000 <= NODE_LATE_MS) {
+        read_for_change(req);
+    } else {
         reply_problem(req, why_set(&why, err, "a later request may have changed the limits: check, and retry"), &why);
+    }
 }
 
 static bool can_order_limits(struct request *req)
@@ -249,6 +256,13 @@ static void change_limits(struct request *req)
         store_limits(req, state);
 }
 
+static void read_for_change(struct request *req)
+{
+    request_free_answers(req);
+    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
+    request_wait_calls(req, &req->call, 1, change_limits);
+}
+
 /* Starts a PUT or DELETE by reading the channel. If parsing the request has failed with err, replies with that. */
 static void begin_change(struct request *req, enum err err, const struct why *why)
 {
@@ -258,8 +272,7 @@ static void begin_change(struct request *req, enum err err, const struct why *wh
     }
 
     request_ask(req, MSG_QUERY_CHANNEL);
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, change_limits);
+    read_for_change(req);
 }
 
 /* Reads a member with a duration above 0. Leaves *ret_ms unchanged if the member is absent or null. */

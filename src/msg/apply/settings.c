@@ -217,6 +217,13 @@ static bool may_have_missed_change(const struct slot *slot, const struct head *h
     return !has_same_row && MAX(slot->state.limits_removed_index, slot->state.last_forget_index) > read_index;
 }
 
+static enum err refuse_as_overtaken(const struct entry *entry)
+{
+    if (entry->result != NULL)
+        entry->result->deleted.err = ERR_BUSY;
+    return OK;
+}
+
 enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_set_retention *set = &entry->command->set_retention;
@@ -230,10 +237,11 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     if (set->spares_override && head->exists && own_limits(&head->row).overrides)
         return OK;
 
-    /* The same holds for any limits that were set after the request had read the channel. */
+    /* The same holds for any limits that were set after the request had read the channel. But an override cannot count
+     * as the earlier of the two, because the other request might then have been refused. */
     bool is_ordered = (entry->command->flags & COMMAND_ORDERED) != 0;
     if (is_ordered && head->exists && own_limits_index(&head->row) > set->read_index)
-        return OK;
+        return set->limits.overrides && !own_limits(&head->row).overrides ? refuse_as_overtaken(entry) : OK;
 
     /* Removing the limits of a channel that does not exist must not create it. Setting a limit does create it, in
      * head_put_row. */
@@ -244,11 +252,8 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
         return OK;
     }
 
-    if (is_ordered && may_have_missed_change(slot, head, set->read_index)) {
-        if (entry->result != NULL)
-            entry->result->deleted.err = ERR_BUSY;
-        return OK;
-    }
+    if (is_ordered && may_have_missed_change(slot, head, set->read_index))
+        return refuse_as_overtaken(entry);
 
     if (!head->exists)
         head->row.created_ms = entry->command->time_ms;
