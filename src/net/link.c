@@ -531,8 +531,12 @@ void net_link_write(struct net_link *link, struct bytes bytes)
 enum err net_link_check_account(const struct net_link *link, struct why *why)
 {
     struct accounts *accounts = link->net->accounts;
-    if (accounts == NULL || accounts_find_peer(accounts, bufferevent_getfd(link->bev)) == ACCOUNT_TRUSTED)
+    enum account account =
+        accounts == NULL ? ACCOUNT_TRUSTED : accounts_find_peer(accounts, bufferevent_getfd(link->bev));
+    if (account == ACCOUNT_TRUSTED)
         return OK;
+    if (account == ACCOUNT_GONE)
+        return why_set(why, ERR_CLOSED, "the other side closed the connection during the handshake");
     return why_set(why, ERR_FORBIDDEN,
                    "without TLS, a node talks only to processes of its own account or root on its machine: run all "
                    "nodes under one account, or set 'cluster.tls'");

@@ -83,7 +83,9 @@ void net_link_close(struct net_link *link, enum net_close cause, const struct wh
 bool net_link_close_if_revoked(struct net_link *link);
 
 /* Checks that the other side is a process of this account or of root, unless the node uses TLS or trusts its network.
- * Call it for the first frame, before anything in it is believed. Errors: ERR_FORBIDDEN */
+ * Call it for the first frame, before anything in it is believed.
+ * Errors: ERR_FORBIDDEN
+ *         ERR_CLOSED     the other side has closed its socket, which then has no owner */
 MUST_USE enum err net_link_check_account(const struct net_link *link, struct why *why);
 /* Makes the link OPEN, so that it accepts frames of all kinds. Call it after the handshake, when link->peer is set. */
 void net_link_open(struct net_link *link);

@@ -51,6 +51,10 @@ static enum err handle_hello(struct net_link *link, const struct frame *frame, s
     struct net_peer *peer = NULL;
     struct why refusal = {0};
     err = net_link_check_account(link, &refusal);
+    if (err == ERR_CLOSED) {
+        net_link_close(link, NET_CLOSE_GONE, &refusal);
+        return OK;
+    }
     if (err == OK)
         err = net_greet_check(link, &hello, /* expected peer: any */ NULL, &peer, &refusal);
     if (err != OK) {

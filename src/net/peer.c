@@ -290,13 +290,14 @@ static enum err on_outlet_frame(struct net_link *link, const struct frame *frame
         return why_set(why, ERR_BAD_FORMAT, "an unexpected frame of kind %u from the accepting side", frame->kind);
 
     /* Another account can listen at the port of a peer that is down. Even its refusal must have no effect. */
-    if (net_link_check_account(link, why) != OK) {
-        net_link_close(link, NET_CLOSE_REFUSED, why);
+    enum err err = net_link_check_account(link, why);
+    if (err != OK) {
+        net_link_close(link, err == ERR_CLOSED ? NET_CLOSE_GONE : NET_CLOSE_REFUSED, why);
         return OK;
     }
 
     struct hello_reply reply;
-    enum err err = hello_decode_reply(frame->body, &reply, why);
+    err = hello_decode_reply(frame->body, &reply, why);
     if (err != OK)
         return err;
 

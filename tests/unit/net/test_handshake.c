@@ -13,6 +13,7 @@
 #include "net/inner.h"
 #include "rig.h"
 #include "sys/clock.h"
+#include "sys/log.h"
 #include "wire/limits.h"
 
 START_TEST(two_nodes_connect)
@@ -966,6 +967,54 @@ START_TEST(a_successor_counts_only_at_the_address_of_a_member)
 }
 END_TEST
 
+/* Runs in the loop, which so reads the frame only when no process has its socket open. */
+static void greet_and_close(void *arg)
+{
+    struct raw raw;
+    struct hello hello;
+    raw_hello_fill(&hello, 2, 1);
+    raw_connect(&raw, *(uint16_t *)arg);
+    raw_hello(&raw, &hello);
+    raw_close(&raw);
+}
+
+static void welcome_and_close(void *arg)
+{
+    raw_welcome(arg, 2);
+    raw_close(arg);
+}
+
+START_TEST(a_peer_that_has_closed_is_not_blamed_for_its_account)
+{
+    static struct rig rig;
+    struct raw raw;
+    char address[64], text[4096] = "", byte;
+    if (rig_certificates() != NULL) /* with TLS, accounts do not matter */
+        return;
+    FILE *log = tmpfile();
+    int listen_fd = raw_listen(address, 0);
+    rig_init(&rig, 1);
+    log_set_fd(fileno(log));
+    rig_start(&rig);
+    rig_member(&rig, 2, address);
+
+    uint16_t port = net_port(rig.net);
+    rig_do(&rig, greet_and_close, &port);
+    while (strstr(text, "cannot reach a peer") == NULL) { /* it warns only after several attempts */
+        raw_accept(listen_fd, &raw);
+        ck_assert_int_eq(recv(raw.fd, &byte, 1, MSG_PEEK), 1); /* the loop has sent its HELLO */
+        rig_do(&rig, welcome_and_close, &raw);
+        ck_assert_int_ge(pread(fileno(log), text, sizeof(text) - 1, 0), 0);
+    }
+    rig_stop(&rig);
+    close(listen_fd);
+
+    log_set_fd(-1);
+    ck_assert_msg(strstr(text, "account") == NULL && strstr(text, "closed the connection") != NULL, "%s", text);
+    ck_assert_int_eq(fclose(log), 0);
+}
+END_TEST
+
 Suite *suite_handshake(void)
 {
     return UNIT_SUITE(
@@ -979,5 +1028,6 @@ Suite *suite_handshake(void)
         only_small_requests_of_a_stranger_are_read, start_reports_invalid_options,
         a_probe_leaves_the_link_of_its_sender_alone, a_probe_finds_out_who_listens, a_probe_of_a_silent_address_ends,
         a_peer_whose_name_fails_is_called_back, a_peer_whose_old_address_is_taken_is_called_back,
-        a_member_at_the_address_of_another_is_no_replacement, a_successor_counts_only_at_the_address_of_a_member);
+        a_member_at_the_address_of_another_is_no_replacement, a_successor_counts_only_at_the_address_of_a_member,
+        a_peer_that_has_closed_is_not_blamed_for_its_account);
 }
