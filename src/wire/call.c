@@ -37,6 +37,13 @@ static void request_fields(struct codec *codec, struct call_request *request)
     codec_block(codec, &request->request_id, ORIGIN_ID_MAX_BYTES);
     codec_block(codec, &request->trace_id, ORIGIN_TRACE_BYTES);
     codec_check(codec, has_valid_origin(request));
+
+    /* A request without a send time ends here, as all do at feature level 1. */
+    bool has_send_time = codec_is_reading(codec) ? !codec_is_done(codec) : request->sent_ms != 0;
+    if (has_send_time) {
+        CODEC_NUMBERS(codec, &request->sent_ms);
+        codec_check(codec, request->sent_ms != 0);
+    }
 }
 
 void call_encode_request(struct buf *buf, const struct call_request *request)

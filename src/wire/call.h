@@ -24,6 +24,7 @@ struct call_request {
     uint8_t hops;         /* number of times the request was forwarded; at most WIRE_HOPS_MAX */
     slot_id slot;         /* 0 if the kind needs none */
     uint32_t deadline_ms; /* time left until the caller stops waiting */
+    uint64_t sent_ms;     /* the sender's wall clock; 0: none. Needs feature level 2 */
     struct bytes body;    /* borrowed */
     /* For the receiver's log (base/origin.h); borrowed, empty if unknown. */
     struct bytes request_id, trace_id;

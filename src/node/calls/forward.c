@@ -8,8 +8,9 @@
  *
  * A request that arrives here becomes a call of this node, with this node's limits.
  *
- * A link can stall, and deliver a command long after its client has given up and gone on. The command could then delete
- * what came later. So a command that arrives late is refused. Its sender starts it again if the client still waits. */
+ * A link can stall, and deliver a request long after its client has given up and gone on. The request could then delete
+ * or replace what came later. So a call that changes something carries its send time, and is refused if it arrives
+ * late (time/late.h). If it was for a leader, its sender starts it again while the client still waits. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -18,6 +19,7 @@
 #include "node/calls/admin_codec.h"
 #include "node/calls/state.h"
 #include "node/limits.h"
+#include "node/time/late.h"
 #include "sys/log.h"
 #include "wire/call.h"
 #include "wire/command.h"
@@ -31,16 +33,38 @@ static_assert((int)FORWARD_HOPS_MAX <= (int)WIRE_HOPS_MAX, "the other node must 
 
 /* ---- requests to other nodes ----------------------------------------------------------------- */
 
-/* Returns a reference to the command as it is sent: with this node's wall clock as its time, for has_arrived_late. An
- * append keeps the time 0, because it destroys nothing. */
-static struct blob *with_send_time(const struct node *node, struct blob *command)
+static bool is_changing_question(struct bytes question)
 {
-    if (command_kind_of(blob_bytes(command)) == COMMAND_APPEND)
-        return blob_ref(command);
+    struct reader reader = reader_of(question);
+    uint8_t what = reader_u8(&reader);
+    return what == NODE_QUESTION_CANCEL || what == NODE_QUESTION_COMPACT || what == NODE_QUESTION_CLEAR_ALARM;
+}
 
-    struct blob *ret = blob_copy(blob_bytes(command));
-    command_set_time(ret, node->world.wall_ms(node->world.arg));
-    return ret;
+/* Whether the call must not be carried out if it arrives late. */
+static bool needs_send_time(const struct node_call *call)
+{
+    switch (call->kind) {
+    case NODE_CALL_COMMAND:
+        return command_kind_of(blob_bytes(call->command)) != COMMAND_APPEND; /* an append destroys nothing */
+    case NODE_CALL_QUESTION:
+        return call->command != NULL && is_changing_question(blob_bytes(call->command));
+    case NODE_CALL_TRANSFER:
+    case NODE_CALL_COMPACT:
+    case NODE_CALL_FULL_SYNC:
+    case NODE_CALL_COLLECT:
+    case NODE_CALL_MEMBER:
+        return true;
+    case NODE_CALL_ANNOUNCE: /* its table has a revision */
+    case NODE_CALL_READ:
+    case NODE_CALL_REPLICAS:
+    case NODE_CALL_SLOT:
+    case NODE_CALL_CHECK:
+    case NODE_CALL_PLACEMENT:
+    case NODE_CALL_GONE:
+    case NODE_CALL_KINDS:
+        break;
+    }
+    return false;
 }
 
 bool forward_call(struct group *group, struct node_call *call, node_id to)
@@ -63,19 +87,17 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
         admin_encode_request(&body, call);
     }
 
-    struct blob *command = is_command ? with_send_time(node, call->command) : NULL;
-
     /* `id` pairs the response with this request. request_id and trace_id identify the client's request in logs. */
     struct call_request request = {.id = ++node->calls->last_request_id,
                                    .kind = kind,
                                    .hops = (uint8_t)(call->priv.hops + 1),
                                    .slot = call->slot,
                                    .deadline_ms = left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms,
-                                   .body = is_command ? blob_bytes(command) : buf_bytes(&body),
+                                   .sent_ms = needs_send_time(call) ? late_send_time(node) : 0,
+                                   .body = is_command ? blob_bytes(call->command) : buf_bytes(&body),
                                    .request_id = bytes_of_string(node_origin_id(call)),
                                    .trace_id = bytes_of_string(node_origin_trace(call))};
     bool did_send = node->world.send_request(node->world.arg, to, &request);
-    blob_unref(command);
     buf_done(&body);
     if (!did_send)
         return false;
@@ -302,26 +324,12 @@ static void remote_done(struct node_call *call, void *arg)
     free(remote);
 }
 
-/* Whether a command took longer than NODE_LATE_MS to get here. sent_ms is the wall clock of the node `from`, whose offset
- * this node measures, so the two clocks need not agree. It is 0 in an append, and if the sender is 0.1.0. */
-static bool has_arrived_late(const struct node *node, node_id from, uint64_t sent_ms)
-{
-    const struct peer *peer = node_find_peer(node, from);
-    if (sent_ms == 0 || peer == NULL || peer->clock_heard_ms == 0)
-        return false;
-
-    uint64_t their_now_ms = node->world.boot_ms(node->world.arg) + (uint64_t)peer->clock_offset_ms;
-    return their_now_ms > sent_ms && their_now_ms - sent_ms > NODE_LATE_MS;
-}
-
-/* Fills the call from the request, and *ret_sent_ms with the time of a command. Returns false if the request is
- * malformed.
+/* Fills the call from the request. Returns false if the request is malformed.
  *
  * A command is decoded completely, because a malformed command in the log would halt the slot on every replica.
  * COMMAND_MEMBERS is rejected: it sets the list of members, which only the leader may do. A wrong list could stop all
  * nodes. */
-static bool decode_request(struct node *node, const struct call_request *request, struct node_call *call,
-                           uint64_t *ret_sent_ms)
+static bool decode_request(struct node *node, const struct call_request *request, struct node_call *call)
 {
     if (request->kind == CALL_COMMAND) {
         struct command command;
@@ -333,7 +341,6 @@ static bool decode_request(struct node *node, const struct call_request *request
 
         call->kind = NODE_CALL_COMMAND;
         call->command = blob_copy(request->body);
-        *ret_sent_ms = command.kind == COMMAND_APPEND ? 0 : command.time_ms;
         return true;
     }
 
@@ -391,14 +398,13 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
     copy_trace_ids(remote, request);
 
     struct why why = {0};
-    uint64_t sent_ms = 0;
     enum err err;
-    if (!decode_request(node, request, call, &sent_ms)) {
+    if (!decode_request(node, request, call)) {
         err = why_set(&why, ERR_BAD_FORMAT, "%s", err_sentence(ERR_BAD_FORMAT));
-    } else if (has_arrived_late(node, from, sent_ms)) {
+    } else if (late_has_expired(node, from, request->sent_ms)) {
         blob_unref(call->command);
         call->command = NULL;
-        err = why_set(&why, ERR_NO_LEADER, "the request took too long to reach the leader");
+        err = why_set(&why, ERR_NO_LEADER, "the request took too long from one node to another");
     } else {
         err = node_submit(node, call, &why);
     }

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A request that arrives after its client has gone on deletes nothing, and replaces no newer setting. */
+#include <stdlib.h>
+
 #include "helpers.h"
 
 Suite *suite_late(void);
@@ -121,6 +123,46 @@ START_TEST(a_late_command_runs_only_if_its_client_still_waits)
 }
 END_TEST
 
+static uint8_t replica_count(struct world *world, node_id id)
+{
+    struct test_call call;
+    const struct node_member_change question = {.what = NODE_MEMBER_CHANGE_KINDS};
+    ck_assert_int_eq(test_call_member(world, id, &call, &question, TEST_CALL_MS), OK);
+    test_wait_ok(world, &call, TEST_CALL_MS);
+    struct node_placement *placement = node_placement_decode(blob_bytes(call.call.answer));
+    uint8_t ret = placement->replica_count;
+    free(placement);
+    test_call_done(&call);
+    return ret;
+}
+
+/* The same for a change of the cluster. */
+START_TEST(a_late_admin_call_runs_only_if_its_client_still_waits)
+{
+    node_id leader;
+    struct world *world = test_world(NODES, &leader);
+    node_id follower = node_after(leader, NODES);
+    world_run(world, SETTLE_MS);
+
+    uint8_t before = replica_count(world, leader);
+    const struct node_member_change change = {.what = NODE_MEMBER_PLAN, .id = leader, .replica_count = 1};
+    struct test_call call = {
+        .call = {.kind = NODE_CALL_MEMBER, .command = node_member_encode(&change), .is_abandoned = is_abandoned}};
+    has_hung_up = false;
+    world->delay_ms[follower][leader] = NODE_LATE_MS + 500;
+    ck_assert_int_eq(test_call_start(world, follower, &call, 2 * TEST_CALL_MS), OK);
+    world_run(world, 100);
+    world->delay_ms[follower][leader] = 0;
+
+    has_hung_up = _i == 0;
+    test_wait(world, &call, 2 * TEST_CALL_MS);
+    ck_assert_int_eq(call.call.err, has_hung_up ? ERR_BAD_REQUEST : OK);
+    ck_assert_uint_eq(replica_count(world, leader), has_hung_up ? before : 1);
+    test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_late(void)
 {
     Suite *suite = suite_create("late");
@@ -129,6 +171,7 @@ Suite *suite_late(void)
     tcase_add_loop_test(tcase, a_late_limit_does_not_replace_a_newer_one, 0, 4);
     tcase_add_test(tcase, a_late_limit_does_not_outlast_its_removal_from_an_unused_channel);
     tcase_add_loop_test(tcase, a_late_command_runs_only_if_its_client_still_waits, 0, 2);
+    tcase_add_loop_test(tcase, a_late_admin_call_runs_only_if_its_client_still_waits, 0, 2);
     suite_add_tcase(suite, tcase);
     return suite;
 }

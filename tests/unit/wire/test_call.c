@@ -17,6 +17,7 @@ START_TEST(round_trip_requests)
     for (int i = 0; i < 10000; i++) {
         struct call_request request, again;
         gen_request(&rng, &arena, &request);
+        request.sent_ms = i % 2 == 0 ? gen_number(&rng) : 0;
         buf_clear(&buf);
         call_encode_request(&buf, &request);
         ck_assert_int_eq(call_decode_request(buf_bytes(&buf), &again, NULL), OK);

@@ -245,6 +245,15 @@ static void write_request(struct buf *buf)
     frame_end(buf, begin);
 }
 
+static void write_dated_request(struct buf *buf)
+{
+    const struct call_request request = {
+        .id = 1, .kind = CALL_ADMIN, .sent_ms = 1800000000000, .body = bytes_of_string("body")};
+    size_t begin = frame_begin(buf, FRAME_REQUEST);
+    call_encode_request(buf, &request);
+    frame_end(buf, begin);
+}
+
 static void write_response(struct buf *buf)
 {
     struct call_response response = {.id = 0x0102030405060708, .err = ERR_NOT_LEADER};
@@ -388,6 +397,8 @@ static const struct sample {
      "11019b9f9fc90301020302010201ac020102"},
     {"request", write_request, probe_known_frames,
      "4c4554480105000018000000f90ee8b6888e98a8c0e0808101020111c41304626f647903722d3100"},
+    {"dated_request", write_dated_request, probe_known_frames,
+     "4c45544801050000120000007e013ca9010300000004626f6479000080a0f1c2b134"},
     {"response", write_response, probe_known_frames,
      "4c455448010600002c00000075f78bf5888e98a8c0e08081010a6e6f745f6c656164657203000"
      "0000000000000000c6e6f64652033206c6561647300"},

@@ -751,7 +751,7 @@ bool same_packet(const struct raft_packet *a, const struct raft_packet *b)
 bool same_request(const struct call_request *a, const struct call_request *b)
 {
     return a->id == b->id && a->kind == b->kind && a->hops == b->hops && a->slot == b->slot &&
-           a->deadline_ms == b->deadline_ms && bytes_is_equal(a->body, b->body) &&
+           a->deadline_ms == b->deadline_ms && a->sent_ms == b->sent_ms && bytes_is_equal(a->body, b->body) &&
            bytes_is_equal(a->request_id, b->request_id) && bytes_is_equal(a->trace_id, b->trace_id);
 }
 

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Implements late.h. */
+#include "node/time/late.h"
+
+#include "node/state/node_state.h"
+#include "wire/level.h"
+
+uint64_t late_send_time(const struct node *node)
+{
+    return node_level_is_reached(node, WIRE_LEVEL_2) ? node->world.wall_ms(node->world.arg) : 0;
+}
+
+bool late_has_expired(const struct node *node, node_id from, uint64_t sent_ms)
+{
+    const struct peer *peer = node_find_peer(node, from);
+    if (sent_ms == 0 || peer == NULL || peer->clock_heard_ms == 0)
+        return false;
+
+    uint64_t their_now_ms = node->world.boot_ms(node->world.arg) + (uint64_t)peer->clock_offset_ms;
+    return their_now_ms > sent_ms && their_now_ms - sent_ms > NODE_LATE_MS;
+}
