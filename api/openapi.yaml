@@ -297,6 +297,7 @@ paths:
       - $ref: '#/components/parameters/max_staleness'
       - $ref: '#/components/parameters/min_index'
       - $ref: '#/components/parameters/if_none_match'
+      - $ref: '#/components/parameters/lethe_export'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -770,6 +771,7 @@ paths:
       - $ref: '#/components/parameters/cursor'
       - $ref: '#/components/parameters/consistency'
       - $ref: '#/components/parameters/pretty'
+      - $ref: '#/components/parameters/lethe_export'
       responses:
         '200':
           description: A page of channels.
@@ -7243,6 +7245,16 @@ components:
         A batch needs `atomic` for this header.
       schema:
         type: string
+    lethe_export:
+      name: Lethe-Export
+      in: header
+      description: >-
+        Says that this request is the first of an export that reads page by page. The node writes a line to the audit
+        log. The value has no meaning.
+      schema:
+        type: string
+        minLength: 0
+      example: begin
     if_none_match:
       name: If-None-Match
       in: header

@@ -265,6 +265,8 @@ static struct curl_slist *build_headers(const struct client *client, const struc
     add_header(&headers, "Expect", ""); /* send a large body without waiting for "100 Continue" */
     if (request->last_event_id != NULL)
         add_header(&headers, "Last-Event-ID", request->last_event_id);
+    if (request->begins_export)
+        add_header(&headers, "Lethe-Export", "begin");
     if (request->content_type != NULL)
         add_header(&headers, "Content-Type", request->content_type);
     else if (request->method == CLIENT_POST) /* libcurl would otherwise declare the empty body an HTML form */

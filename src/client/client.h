@@ -39,6 +39,7 @@ struct client_request {
     struct bytes body;
     const char *accept;        /* NULL: application/json */
     const char *last_event_id; /* NULL: not sent */
+    bool begins_export;        /* sends Lethe-Export, so that the server writes an audit line */
     bool may_repeat;           /* true if sending the request twice is harmless */
     bool only_one_server;      /* no fail-over */
     size_t server;             /* with only_one_server: its index in options.servers */

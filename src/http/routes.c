@@ -61,7 +61,7 @@ const struct route routes[] = {
      .members = MESSAGE_MEMBERS, .takes_if_match = true, .takes_idempotency_key = true, .needs_queue_space = true,
      .takes_null = true},
     {"GET", CHANNEL "/messages", "read", messages_run, ROLE_READ, .offers = JSON, READS,
-     .parameters = READ_PARAMETERS},
+     .parameters = READ_PARAMETERS, .may_begin_export = true},
     {"DELETE", CHANNEL "/messages", "delete_range", delete_range_run, ROLE_DELETE, .offers = JSON, DELETES,
      .parameters = "start_seq end_seq " DELETE_OPTIONS, .takes_if_match = true},
     {"POST", CHANNEL "/messages:batch", "send_batch", batch_channel_run, ROLE_WRITE, SENDS,
@@ -96,7 +96,7 @@ const struct route routes[] = {
     {"GET", CHANNEL, "channel", channel_run, ROLE_READ, .offers = JSON, READS,
      .parameters = "consistency max_staleness min_index"},
     {"GET", "/v1/channels", "channels", channels_run, ROLE_READ | ACCESS_IN_BODY,
-     .offers = JSON,
+     .offers = JSON, .may_begin_export = true,
      .parameters =
          "channel_type channel_prefix order include_empty include_first_message slot limit cursor consistency"},
     {"POST", "/v1/channels:sync", "sync", sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON, READS,

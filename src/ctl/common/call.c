@@ -151,7 +151,9 @@ static int get_and_parse(struct ctl *ctl, const char *path, bool is_poll, json_t
 {
     struct client_reply reply;
     client_reply_init(&reply);
-    const struct client_request request = {.method = CLIENT_GET, .path = path, .may_repeat = true};
+    const struct client_request request = {
+        .method = CLIENT_GET, .path = path, .begins_export = ctl->begins_export, .may_repeat = true};
+    ctl->begins_export = false;
 
     struct why why = {0};
     int code = call_and_report(ctl, &request, is_poll, &reply);

@@ -57,6 +57,7 @@ struct ctl {
     uint64_t to_node_id; /* the id of the node that --to names; 0: not given */
     bool is_json;        /* -o json or -o ndjson */
     bool is_ndjson, is_csv;
+    bool begins_export; /* the next ctl_get or ctl_get_messages tells the server so, and clears this */
 };
 
 struct ctl_command {

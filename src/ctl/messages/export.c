@@ -5,8 +5,9 @@
  * existed when its first page was read. So it ends even if messages keep arriving, for example from an import of its
  * own output.
  *
- * `export` reads each channel page by page. `messages export` reads one stream of the messages that a selector matches.
- * Each line of that stream has a cursor, with which a new request can continue after that line. */
+ * `export` reads each channel page by page. The server cannot tell these from other reads, so one request says that an
+ * export begins, for the audit log. `messages export` reads one stream of the messages that a selector matches. Each
+ * line of that stream has a cursor, with which a new request can continue after that line. */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
@@ -183,6 +184,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
     if (export->code == CTL_OK)
         export->code = output_lines(export);
 
+    export->ctl->begins_export = !flags->is_all; /* with --all, the list of channels has said it */
     for (bool has_next_page = true; export->code == CTL_OK && has_next_page;) {
         /* If the request fails, `page` stays NULL, which reads as an empty last page. */
         struct jvalue *page = NULL;
@@ -238,6 +240,7 @@ static int export_matching_channels(struct export *export)
     if (flags->has_channel_type)
         client_url_append_query_u64(&path, "channel_type", flags->channel_type);
 
+    export->ctl->begins_export = true;
     int code = ctl_each_list_item(export->ctl, buf_string(&path), "channels", /* limit */ UINT64_MAX,
                                   export_listed_channel, export, /* ret_has_more_items */ NULL);
     buf_done(&path);

@@ -321,12 +321,17 @@ enum err access_check_again(struct request *req, struct why *why)
 
 /* ---- audit log ------------------------------------------------------------------------------- */
 
+static bool is_export(const struct request *req)
+{
+    return req->route != NULL && (req->route->exports || (req->route->may_begin_export && req->headers.begins_export));
+}
+
 /* Returns whether the request belongs in the audit log (see access_audit). */
 static bool is_audited(const struct request *req)
 {
     unsigned roles = req->route == NULL ? 0 : req->route->access & ROLES_ALL;
 
-    if (req->route != NULL && req->route->exports)
+    if (is_export(req))
         return true;
 
     /* Of the other routes, only those that need `delete` or `admin`, and accept no other role, are audited. */
@@ -412,7 +417,7 @@ void access_audit(const struct request *req, const char *remote)
 
     /* status 0: the client disconnected before the reply, so the result is unknown */
     const char *result = req->status == 0 ? "unknown" : err_slug(req->err);
-    log_info("audit", req->route->exports ? "export" : "delete or admin request",
+    log_info("audit", is_export(req) ? "export" : "delete or admin request",
              "operator=%s method=%s path=%s%s%s%s status=%d result=%s " ORIGIN_FIELDS " client=%s",
              req->caller.name == NULL ? "-" : req->caller.name, req->route->method,
              LOG_QUOTED(loggable_path(req, path)), req->job[0] == '\0' ? "" : " job=", req->job,

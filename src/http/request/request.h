@@ -62,6 +62,7 @@ struct request_headers {
     uint64_t content_length;
     bool has_content_length, has_bad_length, has_transfer_encoding, expects_continue;
     bool has_if_unmodified_since;
+    bool begins_export;    /* has Lethe-Export */
     bool has_other_coding; /* Transfer-Encoding is not only `chunked` */
     bool has_two_types;    /* Content-Type was repeated */
     bool has_two_authorizations, has_two_traceparents, has_two_origins;

@@ -35,6 +35,7 @@ struct route {
     bool takes_null; /* null members of the body count as absent, except for booleans */
     bool takes_if_match, takes_idempotency_key;
     bool exports;          /* hands out messages in bulk, so each request is in the audit log */
+    bool may_begin_export; /* a request with the header Lethe-Export is in the audit log */
     bool is_always_served; /* a health check: served even while the server stops or is overloaded */
     /* if the node's queue of commands is full, the request is refused before its body is read */
     bool needs_queue_space;

@@ -16,7 +16,7 @@ static const char exposed_headers[] =
 /* Request headers that the server uses (on_header in header_block.c). */
 static const char allowed_headers[] =
     "Accept, Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, Lethe-Cluster, "
-    "Traceparent, X-Request-Id";
+    "Lethe-Export, Traceparent, X-Request-Id";
 
 void cors_init(struct cors *cors, const char *const *origins, uint32_t count)
 {

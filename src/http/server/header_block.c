@@ -108,6 +108,8 @@ static void store_header(struct request_headers *headers, const char *name, cons
             headers->last_event_id = value;
         else if (strcasecmp(name, "Lethe-Cluster") == 0)
             headers->cluster = value;
+        else if (strcasecmp(name, "Lethe-Export") == 0)
+            headers->begins_export = true;
         break;
     case 'o':
         if (strcasecmp(name, "Origin") == 0) {

@@ -7,7 +7,7 @@ from tests.lib.history import slot_of
 from tests.lib.rows import edit
 
 from .contract import concrete
-from .lib import Client, raw
+from .lib import Client, lethectl, raw
 from .test_access import Guarded, logged, make_token
 
 NAME = "winston"
@@ -96,3 +96,25 @@ def test_exports_are_audited(_daemon):
             "export operator=ops method=POST path=/v1/messages:export status=403",
             "export operator=all method=GET path=/v1/admin/backup status=200",
         )
+
+
+def test_each_export_of_lethectl_has_one_audit_line(_daemon):
+    it = Guarded()
+    exports = {
+        "one": (f"2/{NAME}", "/v1/channels/{channel_type}/{channel_id}/messages", 1001),
+        "every": ("--all", "/v1/channels", 1002),
+        "prefix": (f"--all --channel-prefix {NAME}", "/v1/channels", 1002),
+        "empty": ("--all --channel-type 9", "/v1/channels", 0),
+    }
+    for name in exports:
+        it.tokens[name] = make_token(name, "read,admin" if name == "every" else "read", it.file)
+    with it:
+        it.ask("app", "POST", CHANNEL + "/messages:batch", {"messages": [{"payload": "x"}] * 1000}, expect=200)
+        for channel in CHANNEL, CHANNEL + "-2":  # the first gets a second page
+            it.ask("app", "POST", channel + "/messages", {"payload": "x"}, expect=201)
+        for name, (words, _, count) in exports.items():
+            status, output, errors = lethectl(it.daemon, f"lethectl export {words} --token {it.tokens[name]}")
+            equal((status, output.count('"payload"')), (0, count), errors)
+        lines = [f"export operator={name} method=GET path={path} status=200" for name, (_, path, _) in exports.items()]
+        logged(it.daemon, "audit", *lines)
+        check_log(it.daemon)
