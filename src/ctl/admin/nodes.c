@@ -9,7 +9,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include "wire/level.h"
 
 enum { SHOWN_MOVES = 12, ADDRESS_MAX_BYTES = 255, REPLICAS_MAX = 7 };
 
@@ -306,30 +305,15 @@ int ctl_run_node_add(struct ctl *ctl)
     return add_node(ctl, /* replaced_id */ 0, ctl->words[0]);
 }
 
-/* Whether the node is known to run, with a build that purges its files when it leaves. */
-static bool would_purge(struct ctl *ctl, uint64_t id)
-{
-    enum { SILENT_MS = 5000 }; /* a draining node has the same state whether it is up or down */
-    json_t *cluster = NULL;
-    bool ret = false;
-    (void)ctl_get_quietly(ctl, "/v1/cluster", &cluster);
-    JTREE_EACH (node, json_object_get(cluster, "nodes")) {
-        if (jtree_get_u64(node, "id", 0) == id)
-            ret = strcmp(jtree_get_text(node, "state", ""), "down") != 0 &&
-                  jtree_get_u64(node, "last_contact_ms", /* if null */ UINT64_MAX) < SILENT_MS &&
-                  jtree_get_u64(node, "feature_level", 0) >= WIRE_LEVEL_2;
-    }
-    json_decref(cluster);
-    return ret;
-}
-
-static void remind_to_erase_disk(const struct ctl *ctl, bool purges)
+/* The job does not say whether the node has purged its files, so this promises nothing. */
+static void remind_to_erase_disk(const struct ctl *ctl)
 {
     if (ctl->flags.is_dry_run)
         return;
-    ctl_print_stderr("%s\nWhen the change is done, stop the node and erase its data directory.\n",
-                     purges ? "If the removed node runs until the change is done, its files have no messages any more."
-                            : "The disk of the removed node still has messages, and later deletes do not reach them.");
+    ctl_print_stderr(
+        "The disk of the removed node may still have messages, which later deletes do not reach, unless its\n"
+        "log says 'this removed node has purged all messages'.\n"
+        "When the change is done, stop the node and erase its data directory.\n");
 }
 
 /* Runs `node replace OLD [NAME@]HOST:PORT`. One request adds the new node and removes the old one. */
@@ -340,10 +324,9 @@ int ctl_run_node_replace(struct ctl *ctl)
     if (code != CTL_OK)
         return code;
 
-    bool purges = would_purge(ctl, old);
     code = add_node(ctl, old, ctl->words[1]);
     if (code == CTL_OK)
-        remind_to_erase_disk(ctl, purges);
+        remind_to_erase_disk(ctl);
     return code;
 }
 
@@ -356,7 +339,6 @@ static int change_node(struct ctl *ctl, const char *verb, const char *warning, c
     if (code != CTL_OK)
         return code;
 
-    bool purges = verb == NULL && would_purge(ctl, id);
     struct change change = {.method = CLIENT_DELETE, .path = BUF_INIT, .warning = warning, .question = question};
     buf_printf(&change.path, "/v1/admin/nodes/%" PRIu64, id);
     if (verb != NULL) {
@@ -366,7 +348,7 @@ static int change_node(struct ctl *ctl, const char *verb, const char *warning, c
     }
     code = run_and_free_change(ctl, &change);
     if (code == CTL_OK && verb == NULL)
-        remind_to_erase_disk(ctl, purges);
+        remind_to_erase_disk(ctl);
     return code;
 }
 

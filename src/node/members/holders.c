@@ -109,6 +109,7 @@ void members_config_changed(struct group *group)
     /* When the leader removes this node from the slot, this node may never receive the log entry that says so.
      * is_in_config then stays true for ever. So also require that the member table assigns the slot to this node. */
     bool holds = is_in_config && is_assigned_here(group) && !replica_is_removed(group);
+    holds &= !node->membership->is_removal_confirmed; /* its table may be from before the removal */
     if (holds != atomic_load(&group->holds)) {
         atomic_store(&group->holds, holds);
         group_mark_stats_stale(group);

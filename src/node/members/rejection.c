@@ -83,6 +83,8 @@ static void store_tombstone(struct node *node, const char *text)
 
 void rejection_set_removed(struct node *node, const char *detail)
 {
+    /* A blank node takes any cluster with its name for its own, and may have restored slots. */
+    node->membership->is_removal_confirmed = !members_is_blank(node);
     if (!node->membership->is_removed) {
         set_removed(node, detail);
         store_tombstone(node, TOMBSTONE_REMOVED);
@@ -262,6 +264,10 @@ bool members_accept(const struct group *group, const struct raft_packet *packet)
 
 bool members_may_tick(const struct group *group)
 {
+    /* A removed node hears no follower. Its timers must make it step down, so that it can remove the replica. */
+    if (group->node->membership->is_removal_confirmed)
+        return group->role == RAFT_LEADER;
+
     /* During the wait after startup (ERR_STARTING) the node refuses requests, but its Raft timers run. */
     enum err err = node_rejection(group->node);
     return (err == OK || err == ERR_STARTING) && removal_may_tick(group);

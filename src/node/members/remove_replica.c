@@ -17,6 +17,11 @@
  *
  * A node that is leaving the cluster skips the delays, because its removal waits until it has purged all replicas.
  *
+ * A node that was down or cut off meanwhile learns later that it is removed, and no leader answers it any more. It
+ * needs no answer: the cluster marks a node as removed only when every slot is settled without it, and never takes that
+ * back. But it must have heard of the removal since its start. The tombstone alone is not enough, because the cluster
+ * may have been lost since, and this directory may be all that is left.
+ *
  * The Raft core is then recreated from the store, as after a restart. It counts as installing: it does not campaign,
  * acknowledge or serve. If the slot returns, the replica receives a full install like a new node. */
 #include <stdlib.h>
@@ -43,10 +48,13 @@ enum {
     STALE_MS = 30000            /* see is_stale */
 };
 
-/* Whether the member table assigns the slot only to other nodes, although this node stays in the cluster. */
+/* Whether the member table assigns the slot only to other nodes. */
 static bool is_placed_elsewhere(const struct group *group)
 {
     const struct node *node = group->node;
+    if (node->membership->is_removal_confirmed)
+        return true;
+
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
     bool has_table_ever_changed = table->revision > 0;
@@ -295,9 +303,14 @@ static void reset_log(struct group *group, const struct raft_status *status, str
 {
     struct raft_pos leader_commit = membership_of(group)->leader_commit;
 
+    /* A removed node has no answer of a leader. It never votes again, so its empty log can begin where the old ended. */
+    bool is_node_removed = group->node->membership->is_removal_confirmed;
+    if (is_node_removed)
+        leader_commit = status->last;
+
     /* A leader has committed at least its own first entry, so only a faulty one sends the index 0. A test build then
      * aborts. Any other build keeps the log and the hard state as they are. */
-    assert_in_tests(leader_commit.index > 0);
+    assert_in_tests(leader_commit.index > 0 || is_node_removed);
     struct raftlog_state hard = {status->term, status->vote, status->commit};
     if (leader_commit.index > 0) {
         store_reset_log(batch, group->slot, leader_commit.index, leader_commit.term);
@@ -313,7 +326,7 @@ static void reset_log(struct group *group, const struct raft_status *status, str
 /* Adds the removal of the slot's data and log to the next write of the disk thread. on_removed follows that write. */
 static void remove_replica(struct group *group)
 {
-    assert(membership_of(group)->removal == REMOVAL_DUE);
+    assert(membership_of(group)->removal == REMOVAL_DUE || group->node->membership->is_removal_confirmed);
     assert(group->role != RAFT_LEADER);
     assert(is_placed_elsewhere(group));
     assert(!atomic_load(&group->holds)); /* the replica serves no reads */
@@ -374,9 +387,30 @@ static bool has_any_replica(const struct node *node)
     return false;
 }
 
+/* On a node that was removed from the cluster: removes all replicas, and logs when they are purged. */
+static void remove_all_replicas(struct node *node)
+{
+    bool is_purged = true;
+    for (struct group *group = node->groups; group < node->groups + node->groups_count; group++) {
+        members_config_changed(group);
+        if (is_removable(group) && is_idle(group))
+            remove_replica(group);
+        is_purged &= purge_find_leftover(group) == NULL;
+    }
+    if (!has_any_replica(node))
+        purge_hasten_dropped(node);
+
+    if (is_purged && !node->membership->has_logged_purge) {
+        node->membership->has_logged_purge = true;
+        log_info("node", "this removed node has purged all messages from its files", "node=%" PRIu64, node->options.id);
+    }
+}
+
 void removal_each_second(struct node *node)
 {
     bool may_remove = true; /* one removal per second, because each makes RocksDB rewrite SST files */
+    if (node->membership->is_removal_confirmed)
+        remove_all_replicas(node);
     if (node_rejection(node) != OK)
         return;
 

@@ -111,8 +111,10 @@ struct membership {
     struct raft_pos proposed;  /* log position of the last table that this node proposed */
     uint64_t planned_revision; /* the last revision of the table in which a new plan would have moved no slot */
 
-    bool is_removed;                                    /* this node was removed from the cluster */
-    bool has_old_directory;                             /* this node's data directory is an old copy */
+    bool is_removed;           /* this node was removed from the cluster */
+    bool is_removal_confirmed; /* a member or the table has said so since the start */
+    bool has_logged_purge;     /* remove_replica.c: that the files of this removed node are purged */
+    bool has_old_directory;    /* this node's data directory is an old copy */
     char directory_refusal_text[NODE_NOTICE_MAX_BYTES]; /* why a peer last refused this node's data directory */
 
     /* readiness.c: whether the replicas were up to date at the last tick, and at any tick since the start */
@@ -189,7 +191,8 @@ bool table_slot_is_settled(const struct group *group);
 /* ---- rejection.c ----------------------------------------------------------------------------- */
 /* Reads whether an earlier run has found that this node must refuse all requests. */
 enum err rejection_boot(struct node *node);
-/* Records that this node was removed. It then refuses all requests, also after a restart. */
+/* Records that the cluster says that this node was removed. It then refuses all requests, also after a restart, and
+ * removes its replicas. */
 void rejection_set_removed(struct node *node, const char *detail);
 /* Recomputes the error with which this node refuses all requests (node_rejection). */
 void rejection_update(struct node *node);

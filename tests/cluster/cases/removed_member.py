@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A node is removed from the cluster while it is down, and returns with its old data, including deleted
-messages. No member accepts it, it returns 503, and it does not disturb the leaders. A new node
-takes its place."""
+messages. No member accepts it, it returns 503, and it does not disturb the leaders. It purges its
+files. A new node takes its place."""
 import http.client
 
 from tests.lib.context import PATIENCE, expect, stays, wait_until
@@ -43,6 +43,7 @@ def run(context):
     expect(client.append(third, (2, "others"))["status"] == 503, "the removed node accepted a send")
     for slot, term in terms.items():
         expect(cluster.slot(cluster.node(1), slot)["term"] == term, f"slot {slot} had an election")
+    wait_until(lambda: "has purged all messages" in third.log_text(), PATIENCE, "the removed node logs its purge")
     third.kill()
     third.start()  # now it knows from its own data that it was removed
     wait_until(lambda: code_of(third) is not None, PATIENCE, "node 3 replies")

@@ -116,7 +116,7 @@ END_TEST
 
 START_TEST(test_a_removed_node_still_has_messages)
 {
-    static const char reminder[] = "The disk of the removed node still has messages";
+    static const char reminder[] = "The disk of the removed node may still have messages";
     struct probe probe = {.rows = {{"POST /v1/admin/nodes", PLACEMENT("true", "4"), 202},
                                    {"DELETE /v1/admin/nodes", PLACEMENT("true", "4"), 202}}};
     ck_assert_int_eq(PROBE(&probe, "node", "remove", "3", "--yes"), CTL_OK);
@@ -128,19 +128,15 @@ START_TEST(test_a_removed_node_still_has_messages)
 }
 END_TEST
 
-START_TEST(test_only_a_running_node_of_level_2_is_said_to_purge)
+/* A node that is up when its removal begins can be cut off before it has purged. */
+START_TEST(test_a_running_node_is_not_said_to_have_purged)
 {
-#define CLUSTER(state, contact, level)                                                                                 \
-    "{\"nodes\":[{\"id\":3,\"state\":\"" state "\",\"last_contact_ms\":" contact ",\"feature_level\":" level "}]}"
-    static const char *const clusters[] = {CLUSTER("up", "20", "2"), CLUSTER("down", "20", "2"),
-                                           CLUSTER("draining", "60000", "2"), CLUSTER("up", "20", "1")};
-#undef CLUSTER
-    for (size_t i = 0; i < ARRAY_LEN(clusters); i++) {
-        struct probe probe = {
-            .rows = {{"GET /v1/cluster", clusters[i]}, {"DELETE /v1/admin/nodes", PLACEMENT("true", "4"), 202}}};
-        ck_assert_int_eq(PROBE(&probe, "node", "remove", "3", "--yes"), CTL_OK);
-        ck_assert(probe_told(&probe, i == 0 ? "its files have no messages" : "still has messages"));
-    }
+    static const char cluster[] =
+        "{\"nodes\":[{\"id\":3,\"state\":\"up\",\"last_contact_ms\":20,\"feature_level\":2}]}";
+    struct probe probe = {
+        .rows = {{"GET /v1/cluster", cluster}, {"DELETE /v1/admin/nodes", PLACEMENT("true", "4"), 202}}};
+    ck_assert_int_eq(PROBE(&probe, "node", "remove", "3", "--yes"), CTL_OK);
+    ck_assert(probe_told(&probe, "may still have messages"));
 }
 END_TEST
 
@@ -202,6 +198,6 @@ END_TEST
 Suite *suite_admin(void)
 {
     return UNIT_SUITE("admin", 60, test_node_changes, test_node_usage, test_node_job,
-                      test_a_removed_node_still_has_messages, test_only_a_running_node_of_level_2_is_said_to_purge,
+                      test_a_removed_node_still_has_messages, test_a_running_node_is_not_said_to_have_purged,
                       test_upgrade_finalize, test_leader_balance, test_alarms);
 }

@@ -339,6 +339,45 @@ START_TEST(a_removed_node_cannot_return)
 }
 END_TEST
 
+static enum err rejection_of(struct world *world, node_id id)
+{
+    struct node_cluster cluster;
+    node_get_cluster(world_node(world, id), &cluster);
+    return cluster.rejection;
+}
+
+/* The cluster may have been lost since the node has stored its tombstone. Its replicas are then all that is left. */
+START_TEST(a_removed_node_keeps_its_replicas_until_the_cluster_answers)
+{
+    struct world *world = member_world(3, 3, 4);
+    fill(world, 1, 20);
+    world_crash(world, 3, MEMDISK_KEEP_ALL);
+    world_run(world, 5000);
+    (void)change(world, 1, doing(NODE_MEMBER_REMOVE, 3), NULL);
+    wait_through(world);
+    test_start(world, 3);
+    for (unsigned ms = 0; ms < CHANGE_MS && rejection_of(world, 3) != ERR_REMOVED; ms++)
+        world_run(world, 1);
+    world_run(world, 50); /* enough for the tombstone, but replicas are removed only once a second */
+    world_crash(world, 3, MEMDISK_KEEP_ALL);
+
+    world_cut(world, 0, 3, true);
+    world_cut(world, 3, 0, true);
+    test_start(world, 3);
+    world_run(world, 10000);
+    ck_assert_int_eq(rejection_of(world, 3), ERR_REMOVED);
+    ck_assert_uint_gt(test_state(world, 3).channels_count, 0);
+
+    world_cut(world, 0, 3, false);
+    world_cut(world, 3, 0, false);
+    world_run(world, 10000);
+    struct node_slot slot;
+    ck_assert(node_get_slot(world_node(world, 3), 0, &slot));
+    ck_assert_int_eq(slot.state, REPLICA_REMOVED);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_member_that_is_up_keeps_its_name)
 {
     struct world *world = member_world(3, 3, 4);
@@ -1569,6 +1608,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_wiped_node_is_refused_and_replaced);
     tcase_add_test(tcase, a_new_node_forwards_no_read_before_it_knows_its_cluster);
     tcase_add_test(tcase, a_removed_node_cannot_return);
+    tcase_add_test(tcase, a_removed_node_keeps_its_replicas_until_the_cluster_answers);
     tcase_add_test(tcase, a_member_that_is_up_keeps_its_name);
     tcase_add_test(tcase, empty_nodes_that_a_member_calls_begin_no_cluster);
     tcase_add_test(tcase, a_cluster_that_is_called_when_it_has_just_begun_refuses_writes);
