@@ -303,7 +303,7 @@ static void reset_log(struct group *group, const struct raft_status *status, str
 {
     struct raft_pos leader_commit = membership_of(group)->leader_commit;
 
-    /* A removed node has no answer of a leader. It never votes again, so its empty log can begin where the old ended. */
+    /* A removed node has no answer of a leader. It never votes again, so the end of its own log will do. */
     bool is_node_removed = group->node->membership->is_removal_confirmed;
     if (is_node_removed)
         leader_commit = status->last;
