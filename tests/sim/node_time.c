@@ -5,6 +5,7 @@
  *   trust N    the operator clears the alarm clock_jumped of node N
  */
 #include <stdlib.h>
+#include <string.h>
 
 #include "node/state/clock.h"
 #include "node_expect.h"
@@ -24,6 +25,15 @@ static bool has_alarm(const struct machine *machine, enum node_alarm_kind kind)
     bool ret = false;
     for (uint32_t i = 0, count = node_get_alarms(machine->node, alarms); i < count; i++)
         ret |= alarms[i].kind == kind;
+    return ret;
+}
+
+static bool refuses_step_back(const struct machine *machine)
+{
+    struct node_alarm alarms[NODE_ALARM_KINDS];
+    bool ret = false;
+    for (uint32_t i = 0, count = node_get_alarms(machine->node, alarms); i < count; i++)
+        ret |= alarms[i].kind == NODE_ALARM_CLOCK_JUMPED && strstr(alarms[i].detail, "jumped back") != NULL;
     return ret;
 }
 
@@ -114,8 +124,8 @@ void world_heal_clocks(struct world *world, const bool *in)
         world->machines[id].wall_shift_ms = 0;
 }
 
-/* The operator clears the alarm of one node, and that must release all. The operator also removes lost members if
- * the clocks have no majority with them. */
+/* The operator clears the alarm of one node, and that must release all. Only a step back is confirmed on each node. The
+ * operator also removes lost members if the clocks have no majority with them. */
 enum step wait_time(struct world *world)
 {
     bool has_cleared = false;
@@ -131,7 +141,9 @@ enum step wait_time(struct world *world)
             if (!machine_is_live(machine) || node_history(machine->node) == 0)
                 continue;
             bool is_confirmed = !has_alarm(machine, NODE_ALARM_CLOCK_UNCONFIRMED);
-            if (is_confirmed && !has_cleared && second >= AGREE_SECONDS / 2)
+            if (refuses_step_back(machine))
+                (void)trust(machine);
+            else if (is_confirmed && !has_cleared && second >= AGREE_SECONDS / 2)
                 has_cleared = trust(machine);
             if (!is_confirmed || has_alarm(machine, NODE_ALARM_CLOCK_JUMPED) || !time_is_trusted(machine->node) ||
                 llabs((int64_t)(node_time_ms(machine->node) - world_true_ms(world))) > 2 * HEARD_MS)
