@@ -6498,7 +6498,8 @@ components:
             Also remove the selected channels that have no messages afterwards, with their names and their retention. With
             `from_uid`, only channels in which these users have written. Such a channel then looks as if it had never
             existed, but its next message gets a seq above all earlier ones. Without it, an erasure of all messages of
-            some users removes those of these channels whose id has one of the users' names as a whole part.
+            some users removes those of these channels whose id has one of the users' names as a whole part,
+            unless they have limits of their own.
           example: true
         salt:
           type: string

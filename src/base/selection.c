@@ -146,9 +146,14 @@ static bool has_whole_part(struct bytes id, struct bytes name)
     return false;
 }
 
-bool selection_forgets(const struct selection *selection, struct channel channel)
+bool selection_forgets(const struct selection *selection, struct channel channel, bool has_settings)
 {
-    bool ret = selection->forget_channels || selection->from_uid.len == 0;
+    if (selection->forget_channels || selection->from_uid.len == 0)
+        return true;
+    if (has_settings)
+        return false;
+
+    bool ret = false;
     for (struct bytes users = selection->from_uid, name; !ret && selection_next_user(&users, &name);)
         ret = has_whole_part(channel.id, name);
     return ret;

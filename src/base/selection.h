@@ -102,8 +102,9 @@ uint32_t selection_count_users(const struct selection *selection);
 bool selection_has_channel(const struct selection *selection, struct channel channel);
 /* Returns whether a job that forgets channels at all forgets this one, if it is selected and empty. With users
  * but no forget_channels, that is a channel whose id has the name of a selected user as a whole part: "ann" is one in
- * "acme/ann/7" and in "dm-ann", but not in "anna". */
-bool selection_forgets(const struct selection *selection, struct channel channel);
+ * "acme/ann/7" and in "dm-ann", but not in "anna". The match can be an accident, so a channel stays if it
+ * has_settings, which are limits of its own or a legal hold: they protect what others write there later. */
+bool selection_forgets(const struct selection *selection, struct channel channel, bool has_settings);
 static inline struct selection selection_of_channel(struct channel channel)
 {
     return (struct selection){.channel_type = type_filter_of(channel.type), .channel_id = channel.id};

@@ -33,6 +33,7 @@ struct msg_selection_query {
     uint32_t limit;             /* limit on the selected messages; 0: none */
     uint64_t max_bytes;         /* for MSG_SELECTED_MESSAGES: size limit of the answer; 0: MSG_PAGE_MAX_BYTES */
     uint64_t below_index;       /* only messages of earlier log entries; 0: all */
+    uint64_t searched_index;    /* for MSG_SELECTED_LEFTOVERS: only empty channels that no later entry has changed */
     struct channel next;        /* `next` of the previous answer, with next_seq; no id: from the beginning */
     uint64_t next_seq;
 };

@@ -107,6 +107,12 @@ struct channel_limits own_limits(const struct row_channel *row)
     return decode_limits(row, &(uint64_t){0});
 }
 
+bool has_own_limits(const struct row_channel *row)
+{
+    const struct channel_limits limits = own_limits(row);
+    return !channel_limits_are_none(&limits);
+}
+
 uint64_t own_limits_index(const struct row_channel *row)
 {
     uint64_t ret;

@@ -21,6 +21,7 @@ MUST_USE enum err drop_ttls_cache_heads(struct msg *msg, struct slot *slot, cons
 
 /* Returns the retention limits that the channel row itself stores. */
 struct channel_limits own_limits(const struct row_channel *row);
+bool has_own_limits(const struct row_channel *row);
 /* Returns the log index at which the channel's limits were last set or removed; 0: never, or before level 2. */
 uint64_t own_limits_index(const struct row_channel *row);
 

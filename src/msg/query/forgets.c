@@ -5,6 +5,7 @@
  * A FORGET command must remove the channel's user rows too, so it lists their users. The index of users is sorted by
  * user, so finding the users of a channel means reading the whole index. One query therefore handles many channels at
  * once. */
+#include "msg/apply/expiry.h"
 #include "msg/query/view.h"
 
 /* A plan examines a quarter of the slot's channels, within these limits. */
@@ -54,7 +55,9 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
     bool has_messages = row->deleted_count != row->last_seq;
     if (has_messages || created_index >= query->below_index)
         return OK;
-    if (!selection_has_channel(&query->selection, channel) || !selection_forgets(&query->selection, channel))
+    bool is_held = holds_covering(&planner->holds, channel) != NULL;
+    if (!selection_has_channel(&query->selection, channel) ||
+        !selection_forgets(&query->selection, channel, is_held || has_own_limits(row)))
         return OK;
 
     /* row->last_seq may be out of date, because storing a message does not update the channel row. So load the real
@@ -66,7 +69,7 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
     struct buf key = BUF_INIT;
     struct channel_to_forget *candidate = arena_alloc(planner->arena, sizeof(*candidate));
     *candidate = (struct channel_to_forget){.channel = {channel.type, arena_copy(planner->arena, channel.id)}};
-    candidate->is_held = holds_covering(&planner->holds, channel) != NULL;
+    candidate->is_held = is_held;
     *planner->candidates_end = candidate;
     planner->candidates_end = &candidate->next;
     map_put(planner->candidates_by_name, channel_key(channel, &key), candidate);

@@ -254,15 +254,17 @@ static enum err read_is_empty(const struct selected_search *walk, struct channel
 static enum err add_if_to_forget(struct selected_search *walk, struct channel name)
 {
     const struct msg_selection_query *query = walk->query;
-    if (query->wants != MSG_SELECTED_LEFTOVERS || !selection_forgets(&query->selection, name))
+    if (query->wants != MSG_SELECTED_LEFTOVERS)
         return OK;
 
     struct store_value value;
     struct row_channel row;
     store_value_init(&value);
     enum err err = store_get_channel(walk->store, walk->snapshot, query->slot, name, &value, &row);
-    bool is_left =
-        err == OK && message_id_log_index(row.number) < query->below_index && row.deleted_count == row.last_seq;
+    bool is_held = holds_covering(&walk->rules.holds, name) != NULL;
+    bool is_left = err == OK && message_id_log_index(row.number) < query->below_index &&
+                   row.log_index <= query->searched_index && row.deleted_count == row.last_seq &&
+                   selection_forgets(&query->selection, name, is_held || has_own_limits(&row));
     store_value_done(&value);
 
     if (is_left) /* the row does not know of the newest sends */

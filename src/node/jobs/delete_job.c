@@ -81,9 +81,10 @@ struct running_job {
     uint64_t began_ms;
 
     struct scan scan;
-    struct forget_plan *plan; /* FORGETTING: owned; NULL if it is used up, or while the lookup owns it */
-    uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
-    bool is_disputed;         /* the witness has found something, and no scan of this node has since */
+    struct forget_plan *plan;  /* FORGETTING: owned; NULL if it is used up, or while the lookup owns it */
+    raft_index searched_index; /* applied when FORGETTING began. Its scans may have missed what later entries emptied */
+    uint64_t damage_retry_ms;  /* if damaged rows hold the job up, its next step waits until this time; else 0 */
+    bool is_disputed;          /* the witness has found something, and no scan of this node has since */
 
     uint64_t deletes, messages, last_delete_index; /* after DELETING: the totals for its END */
     struct left_behind held;                       /* what its last scans have passed */
@@ -270,6 +271,7 @@ static void enter_next_state(struct group *group, struct running_job *job)
 
     if (job->state == JOB_DELETING && job->wants_forget) {
         job->state = JOB_FORGETTING;
+        job->searched_index = group->applied;
         return;
     }
 
@@ -586,7 +588,7 @@ static void find_channels_done(struct group *group, struct lookup *lookup)
 }
 
 /* Begins the job again, because the witness has found something. That may have become due since this node's scans, as
- * when a channel was emptied. If they find nothing again, one of the two replicas has lost a row, and a check repairs
+ * when a hold was lifted. If they find nothing again, one of the two replicas has lost a row, and a check repairs
  * it. */
 static void begin_again(struct group *group, struct running_job *job)
 {
@@ -629,6 +631,7 @@ static void ask_witness_done(struct group *group, struct lookup *lookup)
     struct running_job *job = slot->witnessed = lookup->job;
     job->witnessed_in = slot;
     job->damage_retry_ms = 0; /* the step has met no damaged row */
+    lookup->query.searched_index = job->searched_index;
     if (witness_exists(group))
         witness_ask(&slot->witness, group, &lookup->query, job->wants_forget, witness_answered);
     else /* the slot has lost its other voters meanwhile */

@@ -29,13 +29,27 @@ def test_a_second_erasure_tells_how_to_forget_the_chat():
     with Daemon("--cluster-slot-count", "1") as daemon:
         send(daemon, "ann", [chat])
         send(daemon, "bob", ["annual", "other"])
-        erase(daemon, "ann")
+        equal(lethectl(daemon, "lethectl messages delete --from-uid ann --yes")[0], 0)
 
         err = erase(daemon, "ann --forget-channels")[1]
         check(f"2 channels (1 empty):\n  empty         2/{chat}\n  has messages  2/annual\n" in err, err)
 
         erase(daemon, err.split("  lethectl erase ")[1].split(" --file FILE")[0])
         equal([one["channel_id"] for one in daemon.ask("GET", "/v1/channels").json["channels"]], ["annual", "other"])
+
+
+def test_an_erasure_keeps_a_channel_with_limits_or_a_hold():
+    with Daemon("--cluster-slot-count", "1") as daemon:
+        send(daemon, "42", ["case-42", "chat-42", "room-42"])
+        daemon.ask("DELETE", "/v1/channels/2/case-42/messages/1", expect=200)
+        hold = {"channel_type": 2, "channel_id": "case-42", "reason": "a case"}
+        daemon.ask("PUT", "/v1/holds/case", hold, expect=200)
+        daemon.ask("PUT", "/v1/channels/2/room-42/retention", {"override_rules": True}, expect=200)
+        erase(daemon, "42")
+
+        channels = daemon.ask("GET", "/v1/channels").json["channels"]
+        equal([one["channel_id"] for one in channels], ["case-42", "room-42"])
+        check(daemon.ask("GET", "/v1/channels/2/room-42/retention").json["override_rules"])
 
 
 def test_the_list_is_bounded_and_stays_within_the_selector():

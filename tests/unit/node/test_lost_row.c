@@ -6,6 +6,7 @@
 #include "helpers.h"
 #include "memdisk_internal.h"
 #include "msg/jobs.h"
+#include "node/state/node_state.h"
 #include "store/internal.h"
 #include "store/raw.h"
 
@@ -192,6 +193,37 @@ START_TEST(an_erasure_forgets_the_channels_that_are_named_after_its_user)
 }
 END_TEST
 
+static uint32_t count_leftovers(struct world *world, raft_index searched_index)
+{
+    const struct msg_selection_query query = {.selection.from_uid = bytes_of_string("cy"),
+                                              .wants = MSG_SELECTED_LEFTOVERS,
+                                              .below_index = UINT32_MAX,
+                                              .searched_index = searched_index};
+    struct arena arena;
+    struct msg_selected found;
+    arena_init(&arena);
+    ck_assert_int_eq(msg_get_selected(world_node(world, 1)->msg, &query, &arena, &found, NULL), OK);
+    arena_done(&arena);
+    return found.channels_count;
+}
+
+/* Otherwise a channel that others keep filling and emptying would look like a lost row. */
+START_TEST(the_witness_ignores_a_channel_that_was_emptied_after_the_search)
+{
+    node_id leader;
+    struct world *world = test_world(NODES, &leader);
+    test_commit(world, leader, 0, test_append_as("cy", "dm-cy"));
+    world_run(world, SETTLE_MS);
+    raft_index before = world_node(world, 1)->groups[0].applied;
+    test_commit(world, leader, 0, test_delete("dm-cy", 1, 1));
+    world_run(world, SETTLE_MS);
+
+    ck_assert_uint_eq(count_leftovers(world, before), 0);
+    ck_assert_uint_eq(count_leftovers(world, world_node(world, 1)->groups[0].applied), 1);
+    world_free(world);
+}
+END_TEST
+
 /* _i: the kind of erasure, and whether node 1, which loses the row, leads. */
 START_TEST(no_lost_row_makes_a_proof_false)
 {
@@ -262,6 +294,7 @@ Suite *suite_lost_row(void)
     Suite *suite = suite_create("lost_row");
     TCase *tcase = tcase_create("lost_row");
     tcase_set_timeout(tcase, 120);
+    tcase_add_test(tcase, the_witness_ignores_a_channel_that_was_emptied_after_the_search);
     tcase_add_test(tcase, an_erasure_forgets_the_channels_that_are_named_after_its_user);
     tcase_add_loop_test(tcase, no_lost_row_makes_a_proof_false, 0, 2 * ERASURES);
     tcase_add_test(tcase, a_job_that_ends_in_parts_leaves_no_user_row);
