@@ -44,7 +44,10 @@ enum command_flag {
     COMMAND_PLANNED = 4,  /* DELETE: does nothing unless the channel still matches `planned_for` */
     COMMAND_ERASE = 8,    /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
     COMMAND_LIMITED = 16, /* CONSUMER: the client's token is limited to some channels; see LIMITED_CONSUMERS_MAX */
-    COMMAND_ORDERED = 32  /* SET_RETENTION, level 2: never replaces limits that were set after `read_index` */
+    COMMAND_ORDERED = 32, /* SET_RETENTION, level 2: never replaces limits that were set after `read_index` */
+    /* DELETE_JOB, level 2: the END of a job that forgets nothing keeps the user rows of channels that are named after
+     * their user. An erasure finds these channels through them. */
+    COMMAND_KEEPS_NAMED = 64
 };
 
 /* The consumers that one limited token may have. A consumer outlasts its token, so one token must not use up

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "msg/apply/senders.h"
 #include "wire/limits.h"
 
 enum {
@@ -419,10 +420,10 @@ enum err user_rows_read(struct job_lookup lookup, const struct selection *select
 void user_rows_remove(struct msg *msg, struct slot *slot, const struct entry *entry, const struct user_rows *rows,
                       uint64_t begin_index)
 {
-    bool has_removed = false;
+    bool has_removed = false, keeps_named = (entry->command->flags & COMMAND_KEEPS_NAMED) != 0;
     for (uint32_t i = 0; i < rows->count; i++) {
         const struct user_row *one = &rows->items[i];
-        if (one->row.log_index >= begin_index)
+        if (one->row.log_index >= begin_index || (keeps_named && sender_is_in_id(one->channel, one->from_uid)))
             continue;
 
         slot_digest_sub(slot, row_user_channel_hash(slot->id, one->channel, one->from_uid, &one->row));

@@ -45,7 +45,8 @@ struct user_rows {
  * (all zero: at the first row), and examines at most WORK_JOB_USER_ROWS. */
 MUST_USE enum err user_rows_read(struct job_lookup lookup, const struct selection *selection,
                                  const struct user_row *after, struct user_rows *ret, struct why *why);
-/* Removes those of a finished job's rows that were last written before begin_index, the log index of its BEGIN. */
+/* Removes those of a finished job's rows that were last written before begin_index, the log index of its BEGIN.
+ * Follows the entry's COMMAND_KEEPS_NAMED. */
 void user_rows_remove(struct msg *msg, struct slot *slot, const struct entry *entry, const struct user_rows *rows,
                       uint64_t begin_index);
 

@@ -31,6 +31,7 @@
 #include "node/upkeep/upkeep.h"
 #include "sys/log.h"
 #include "wire/command.h"
+#include "wire/level.h"
 
 /* The most END commands that may be proposed but not yet applied, for all slots together. Without this limit, a
  * backlog of jobs would end at once, and delay sends. */
@@ -838,6 +839,8 @@ static enum err propose_end(struct group *group, const struct running_job *job)
                                              .messages = job->messages,
                                              .last_index = job->last_delete_index,
                                              .held_messages = job->held.messages}};
+    if (!job->wants_forget && node_level_is_reached(group->node, WIRE_LEVEL_2))
+        command.flags = COMMAND_KEEPS_NAMED;
     return route_propose_own(group, &command, &(struct raft_pos){0});
 }
 

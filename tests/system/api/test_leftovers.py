@@ -2,6 +2,7 @@
 """`lethectl erase --forget-channels` lists the channels whose ids still contain an erased name."""
 import json
 import pathlib
+import urllib.parse
 import uuid
 
 from tests.lib import LETHED, Daemon, check, equal, run
@@ -28,8 +29,9 @@ def test_a_second_erasure_tells_how_to_forget_the_chat():
     chat = "dm-ann-o'hara $(false)"
     with Daemon("--cluster-slot-count", "1") as daemon:
         send(daemon, "ann", [chat])
-        send(daemon, "bob", ["annual", "other"])
-        equal(lethectl(daemon, "lethectl messages delete --from-uid ann --yes")[0], 0)
+        send(daemon, "bob", [chat, "annual", "other"])
+        erase(daemon, "ann")
+        daemon.ask("DELETE", f"/v1/channels/2/{urllib.parse.quote(chat)}/messages/2", expect=200)
 
         err = erase(daemon, "ann --forget-channels")[1]
         check(f"2 channels (1 empty):\n  empty         2/{chat}\n  has messages  2/annual\n" in err, err)
@@ -38,12 +40,20 @@ def test_a_second_erasure_tells_how_to_forget_the_chat():
         equal([one["channel_id"] for one in daemon.ask("GET", "/v1/channels").json["channels"]], ["annual", "other"])
 
 
+def test_an_erasure_forgets_a_named_channel_that_a_job_has_emptied():
+    with Daemon("--cluster-slot-count", "1") as daemon:
+        send(daemon, "ann", ["acme/ann/7", "room"])
+        equal(lethectl(daemon, "lethectl messages delete --from-uid ann --yes")[0], 0)
+        erase(daemon, "ann")
+        equal([one["channel_id"] for one in daemon.ask("GET", "/v1/channels").json["channels"]], ["room"])
+
+
 def test_an_erasure_keeps_a_channel_with_limits_or_a_hold():
     with Daemon("--cluster-slot-count", "1") as daemon:
         send(daemon, "42", ["case-42", "chat-42", "room-42"])
         daemon.ask("DELETE", "/v1/channels/2/case-42/messages/1", expect=200)
         hold = {"channel_type": 2, "channel_id": "case-42", "reason": "a case"}
-        daemon.ask("PUT", "/v1/holds/case", hold, expect=200)
+        daemon.ask("PUT", "/v1/admin/holds/case", hold, expect=200)
         daemon.ask("PUT", "/v1/channels/2/room-42/retention", {"override_rules": True}, expect=200)
         erase(daemon, "42")
 
