@@ -2829,7 +2829,8 @@ paths:
       summary: Lists the alarms of all nodes.
       description: >-
         `nospace`, `slow_disk`, `degraded`, `stale_credentials`, `zone_at_risk`, `missing_nodes`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
-        `clock_jumped` confirms the new time for all nodes, and expiry continues. Clearing `degraded` makes the
+        `clock_jumped` confirms the new time for all nodes, or after a jump back for its own node, and expiry continues.
+        Clearing `degraded` makes the
         cluster trust the node again at once. `diverged`, `corrupt`, `other_cluster`, `cluster_replaced` and
         `node_replaced` remain until they are cleared, also after a restart.
         `overdue` has the oldest item of each kind of background work that is late, for each node.
