@@ -113,7 +113,7 @@ const struct ctl_command ctl_commands[] = {
     {"node undrain", "NODE", 1, 1, " dry-run no-wait wait yes ",
      "allow a drained node to hold leaders and replicas again", ctl_run_node_undrain, false},
     {"node remove", "NODE", 1, 1, " dry-run no-wait wait yes ",
-     "remove a node from the cluster permanently; if it runs, this waits until it has purged its messages", ctl_run_node_remove, false},
+     "remove a node from the cluster permanently; if it runs, it gets 45 seconds to purge its messages", ctl_run_node_remove, false},
     {"replica set-count", "N", 1, 1, " dry-run no-wait wait yes ",
      "change the number of replicas of each slot", ctl_run_replica_set_count, false},
     {"upgrade finalize", "", 0, 0, " dry-run yes ",

@@ -312,7 +312,8 @@ static void remind_to_erase_disk(const struct ctl *ctl)
         return;
     ctl_print_stderr(
         "The disk of the removed node may still have messages, which later deletes do not reach, unless its\n"
-        "log says 'this removed node has purged all messages'.\n"
+        "log says 'this removed node has purged all messages'. A node cannot purge while it is down, or while\n"
+        "its disk is full or broken.\n"
         "When the change is done, stop the node and erase its data directory.\n");
 }
 

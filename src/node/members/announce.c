@@ -25,9 +25,10 @@
 #include "wire/limits.h"
 
 enum {
-    TIMEOUT_MS = 2000, /* time for a node to answer an announcement */
-    FRESH_MS = 3500,   /* an older report or announcement does not count */
-    GONE_MS = 10000    /* a leaving node that has not answered for this long is removed without its purge */
+    TIMEOUT_MS = 2000,    /* time for a node to answer an announcement */
+    FRESH_MS = 3500,      /* an older report or announcement does not count */
+    GONE_MS = 10000,      /* a leaving node that has not answered for this long is removed without its purge */
+    PURGE_WAIT_MS = 45000 /* so is one that has not purged this long after the last slot was settled */
 };
 
 /* ---- what the nodes have reported ------------------------------------------------------------ */
@@ -126,6 +127,14 @@ static void set_reported_voters(struct group *group, struct members_replica_set 
     }
 }
 
+static void mark_settled(struct node *node, slot_id slot)
+{
+    struct membership *membership = node->membership;
+    if (membership->slots[slot].settled_revision != membership->table.revision)
+        membership->settled_ms = node->now_ms;
+    membership->slots[slot].settled_revision = membership->table.revision;
+}
+
 /* Stores the table's revision in settled_revision of each slot whose leader reports it as settled.
  *
  * A node sets REPORT_SETTLED only for the slots that it leads, so look at this node and at the reports of all others. A
@@ -137,12 +146,12 @@ static void mark_settled_slots(struct node *node)
 
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         if ((local_report_bits(&node->groups[slot]) & REPORT_SETTLED) != 0)
-            membership->slots[slot].settled_revision = revision;
+            mark_settled(node, slot);
         for (uint32_t i = 0; i < membership->reports_count; i++) {
             const struct report *report = &membership->reports[i];
             bool is_current = is_fresh(node, report) && report->revision == revision;
             if (is_current && (report->slots[slot] & REPORT_SETTLED) != 0)
-                membership->slots[slot].settled_revision = revision;
+                mark_settled(node, slot);
         }
     }
 }
@@ -191,7 +200,11 @@ static bool may_report_purge(const struct node *node, const struct members_row *
     /* A new leader has not asked yet, so the time counts from its election at the earliest. */
     const struct report *report = find_report(membership, row->id);
     uint64_t since_ms = MAX(membership->followed_ms, membership->started_ms);
-    return node->now_ms - MAX(since_ms, report == NULL ? 0 : report->heard_ms) < GONE_MS;
+    bool is_silent = node->now_ms - MAX(since_ms, report == NULL ? 0 : report->heard_ms) >= GONE_MS;
+
+    /* A node whose disk is full, damaged or hung still answers, but may never purge. */
+    bool is_late = node->now_ms - MAX(since_ms, membership->settled_ms) >= PURGE_WAIT_MS;
+    return !is_silent && !is_late;
 }
 
 bool announce_awaits_purge(const struct node *node)

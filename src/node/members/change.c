@@ -970,7 +970,7 @@ enum err change_add_configured(struct node *node, struct why *why)
 }
 
 /* Ends the running operations and marks leaving nodes as removed, once all slots are settled. A removed node learns of
- * no erasure, so a leaving node that runs must also have purged its files. Returns whether next changed. */
+ * no erasure, so a leaving node that runs first gets time to purge its files. Returns whether next changed. */
 static bool end_operations_if_settled(const struct node *node, struct members *next)
 {
     if (announce_count_settled(node) < node->groups_count || announce_awaits_purge(node))

@@ -126,6 +126,7 @@ struct membership {
     struct report *reports;                    /* owned */
     uint32_t reports_count;
     uint64_t followed_ms;  /* when this node last found that it does not lead slot 0 */
+    uint64_t settled_ms;   /* when this node last found that a further slot is settled */
     uint64_t announced_ms; /* when this node last learned the leaders of all slots (group->reported_leader) */
 
     /* The member whose address replace.c is probing, because it may have lost its disk. */
@@ -215,7 +216,7 @@ bool announce_is_fresh(const struct node *node);
 uint32_t announce_count_settled(const struct node *node);
 /* Whether the leaving member `row` has reported that its files have no messages. Valid on the leader of slot 0. */
 bool announce_has_purged(const struct node *node, const struct members_row *row);
-/* Whether a member is leaving, still answers, and has not purged its files yet. Valid on the leader of slot 0. */
+/* Whether a member is leaving, still answers, and has time left to purge its files. Valid on the leader of slot 0. */
 bool announce_awaits_purge(const struct node *node);
 /* Returns how many moves of the last operation are settled. Valid only on the leader of slot 0. */
 uint32_t announce_count_settled_moves(const struct node *node);
