@@ -896,6 +896,11 @@ uint64_t node_time_ms(const struct node *node)
     return clock_wall_ms();
 }
 
+uint64_t node_trusted_ms(const struct node *node)
+{
+    return node_time_ms(node);
+}
+
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms)
 {
     return node_time_ms(node) - age_ms;
