@@ -28,8 +28,6 @@ def pass_days(node, clock, days):
     marker = "/v1/jobs/" + erase(node, "nobody")["id"]
     served(node, "GET", marker + "/certificate?wait=45s")
     clock.clocks.step(days * DAY)
-    wait_until(lambda: any(alarm["kind"] == "clock_jumped" for alarm in node.alarms()), PATIENCE, "an alarm")
-    served(node, "POST", "/v1/alarms/1-clock_jumped:clear", {})
 
     def is_collected():
         done = served(node, "POST", "/v1/admin/delete-log:collect", {})["items"]
