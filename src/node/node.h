@@ -310,6 +310,7 @@ struct node_call {
         } collect;
         struct {
             raft_index delete_index; /* if not 0, former replicas are asked too, and the result is recorded */
+            bool is_patient;         /* wait for slow members until the deadline. Not sent to other nodes */
         } replicas;
         struct {
             uint64_t index, term; /* the log entry at which digests are computed; set by the leader */

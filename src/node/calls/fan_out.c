@@ -151,7 +151,7 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
     /* A request for the status of the replicas has a shorter deadline, so that a silent member delays it only
      * briefly. */
     uint64_t replicas_deadline_ms = call->priv.started_us / 1000 + NODE_REPLICAS_WAIT_MS;
-    if (call->kind == NODE_CALL_REPLICAS && replicas_deadline_ms < call->deadline_ms)
+    if (call->kind == NODE_CALL_REPLICAS && !call->replicas.is_patient && replicas_deadline_ms < call->deadline_ms)
         call->deadline_ms = replicas_deadline_ms;
 
     call->on_done = part_done;

@@ -13,6 +13,10 @@
  * down, and the next leader orders the install. Learners do not count for the majority, because they could not replace
  * a quarantined leader. While no digest has a majority, the slot is undecided, and refuses appends.
  *
+ * A member that lags by more than a second cannot answer before the next round begins. So the leader *holds* one round
+ * open until every member that is up has answered it, and then holds the next one that begins. A member that owes this
+ * answer gets the same question again instead of a new one, because a follower keeps only its newest question.
+ *
  * A member that does not answer is unchecked, not ok. */
 #include <string.h>
 
@@ -25,13 +29,21 @@
 #include "sys/log.h"
 #include "wire/frame.h"
 
+/* The open rounds. They are the same one while all members answer within a second. */
+enum round { ROUND_NEWEST, ROUND_HELD, ROUNDS };
+
+struct answer {
+    bool is_given;
+    struct hash128 digest;
+};
+
 /* The leader's record of another member. */
 struct member_record {
     node_id peer;
     bool is_voter;
-    bool has_answered;      /* the member has sent a digest in this round */
+    struct answer answers[ROUNDS];
+    bool is_awaited;        /* the held round stays open for this member */
     bool is_repair_ordered; /* the member was quarantined in this round */
-    struct hash128 digest;  /* valid if has_answered */
     uint32_t silent_rounds; /* rounds without an answer */
     enum node_checked last_result;
     raft_index index;       /* log index of the last answer */
@@ -48,16 +60,17 @@ struct digest_ring {
 };
 
 struct comparison {
-    struct digest_ring recent;  /* after each apply */
-    struct digest_ring strides; /* at multiples of NODE_DIGEST_STRIDE */
+    struct digest_ring recent;   /* after each apply */
+    struct digest_ring strides;  /* at multiples of NODE_DIGEST_STRIDE */
+    struct row_applied answered; /* of the last answer, for a repeated question or a late verdict; index 0: none */
 
     /* follower: the leader's question about an index that is not applied yet; index 0: none */
     struct wire_digest deferred_question;
     node_id deferred_question_from;
 
     /* leader */
-    struct row_applied leader_state; /* the state sent in this round; index 0: none */
-    raft_term term;                  /* of this round */
+    struct row_applied asked[ROUNDS]; /* the leader's state, as sent in the question; index 0: none */
+    raft_term term;                   /* of this round */
     struct member_record records[RAFT_MEMBERS_MAX * 2];
     uint32_t records_count;
     bool self_is_voter;
@@ -100,6 +113,8 @@ static const struct row_applied *ring_find(const struct digest_ring *ring, raft_
 /* Returns the state that this replica has recorded for the log index, or NULL. */
 static const struct row_applied *find_state(const struct comparison *comparison, raft_index index)
 {
+    if (index != 0 && comparison->answered.index == index)
+        return &comparison->answered;
     const struct row_applied *state = ring_find(&comparison->recent, index);
     return state == NULL ? ring_find(&comparison->strides, index) : state;
 }
@@ -132,6 +147,15 @@ static void send_answer(struct group *group, node_id to, const struct wire_diges
     send_digests(group->node, to, &answer, 1);
 }
 
+/* As send_answer, for a state that this replica has really had. */
+static void answer_with_state(struct group *group, node_id to, const struct wire_digest *question,
+                              const struct row_applied *local)
+{
+    if (local != NULL)
+        comparison_of(group)->answered = *local;
+    send_answer(group, to, question, local);
+}
+
 /* ---- every replica records its states -------------------------------------------------------- */
 
 void digest_on_applied(struct group *group, const struct row_applied *state)
@@ -146,8 +170,8 @@ void digest_on_applied(struct group *group, const struct row_applied *state)
     struct wire_digest deferred_question = comparison->deferred_question;
     if (deferred_question.index != 0 && state->index >= deferred_question.index) {
         comparison->deferred_question.index = 0;
-        send_answer(group, comparison->deferred_question_from, &deferred_question,
-                    find_state(comparison, deferred_question.index));
+        answer_with_state(group, comparison->deferred_question_from, &deferred_question,
+                          find_state(comparison, deferred_question.index));
     }
 }
 
@@ -174,7 +198,7 @@ void digest_discard_states(struct group *group)
     struct comparison *comparison = checks_of(group)->comparison;
     if (comparison != NULL) {
         comparison->recent = comparison->strides = (struct digest_ring){0};
-        comparison->deferred_question.index = 0;
+        comparison->answered.index = comparison->deferred_question.index = 0;
     }
 }
 
@@ -189,6 +213,12 @@ static struct member_record *find_record(struct comparison *comparison, node_id 
     return NULL;
 }
 
+/* Takes a member out of the held round, whose result would be out of date for it. */
+static void leave_held_round(struct member_record *record)
+{
+    record->is_awaited = record->answers[ROUND_HELD].is_given = false;
+}
+
 void digest_on_install_offered(struct group *group, node_id peer)
 {
     struct comparison *comparison = checks_of(group)->comparison;
@@ -196,6 +226,7 @@ void digest_on_install_offered(struct group *group, node_id peer)
     if (record != NULL) {
         record->had_install = record->is_being_replaced = true;
         record->equal_index = 0;
+        leave_held_round(record);
     }
 }
 
@@ -245,7 +276,7 @@ static void reset_records(struct group *group, const struct raft_status *status)
         struct member_record *record = &new_records[count++];
 
         record->is_voter = raft_is_voter(group->raft, record->peer);
-        record->has_answered = record->is_repair_ordered = record->is_being_replaced = false;
+        record->answers[ROUND_NEWEST].is_given = record->is_repair_ordered = record->is_being_replaced = false;
         count_catchup_by_log(group, record, &status->peers[i], status->last.index);
 
         /* The last result expires if the member is down, receives an install, or has not answered for several
@@ -254,6 +285,11 @@ static void reset_records(struct group *group, const struct raft_status *status)
         record->silent_rounds++;
         if (record->silent_rounds > NODE_DIGEST_ROUNDS || is_away)
             record->last_result = NODE_UNCHECKED;
+
+        /* To Raft, a member that is only slow can look inactive. */
+        bool is_down = !status->peers[i].active && !node_peer_is_up(group->node, record->peer);
+        if (is_down || status->peers[i].install_session != 0)
+            record->is_awaited = false;
     }
 
     memcpy(comparison->records, new_records, count * sizeof(new_records[0]));
@@ -261,31 +297,31 @@ static void reset_records(struct group *group, const struct raft_status *status)
     comparison->self_is_voter = raft_is_voter(group->raft, status->self);
 }
 
-/* Whether a majority of the voters has this digest in the current round. The leader counts with the digest that it
- * has sent. */
-static bool has_majority(const struct comparison *comparison, struct hash128 digest)
+/* Whether a majority of the voters has this digest in the round. The leader counts with the digest that it has sent. */
+static bool has_majority(const struct comparison *comparison, enum round round, struct hash128 digest)
 {
     uint32_t voters = comparison->self_is_voter;
-    uint32_t agreeing = comparison->self_is_voter && hash128_is_equal(comparison->leader_state.digest, digest);
+    uint32_t agreeing = comparison->self_is_voter && hash128_is_equal(comparison->asked[round].digest, digest);
     for (uint32_t i = 0; i < comparison->records_count; i++) {
         const struct member_record *record = &comparison->records[i];
+        const struct answer *answer = &record->answers[round];
         voters += record->is_voter;
-        agreeing += record->is_voter && record->has_answered && hash128_is_equal(record->digest, digest);
+        agreeing += record->is_voter && answer->is_given && hash128_is_equal(answer->digest, digest);
     }
     return agreeing * 2 > voters;
 }
 
-/* Sets *ret to the digest that a majority of the voters has in the current round. Returns false if there is none. */
-static bool find_majority(const struct comparison *comparison, struct hash128 *ret)
+/* Sets *ret to the digest that a majority of the voters has in the round. Returns false if there is none. */
+static bool find_majority(const struct comparison *comparison, enum round round, struct hash128 *ret)
 {
-    if (has_majority(comparison, comparison->leader_state.digest)) {
-        *ret = comparison->leader_state.digest;
+    if (has_majority(comparison, round, comparison->asked[round].digest)) {
+        *ret = comparison->asked[round].digest;
         return true;
     }
     for (uint32_t i = 0; i < comparison->records_count; i++) {
-        const struct member_record *record = &comparison->records[i];
-        if (record->has_answered && has_majority(comparison, record->digest)) {
-            *ret = record->digest;
+        const struct answer *answer = &comparison->records[i].answers[round];
+        if (answer->is_given && has_majority(comparison, round, answer->digest)) {
+            *ret = answer->digest;
             return true;
         }
     }
@@ -298,27 +334,50 @@ static void mark_undecided_if_split(struct group *group)
 {
     assert(group->role == RAFT_LEADER);
     const struct comparison *comparison = comparison_of(group);
+    const struct row_applied *asked = &comparison->asked[ROUND_NEWEST];
     struct hash128 right_digest;
     bool is_split = false;
     for (uint32_t i = 0; i < comparison->records_count; i++) {
-        const struct member_record *record = &comparison->records[i];
-        is_split |= record->has_answered && !hash128_is_equal(record->digest, comparison->leader_state.digest);
+        const struct answer *answer = &comparison->records[i].answers[ROUND_NEWEST];
+        is_split |= answer->is_given && !hash128_is_equal(answer->digest, asked->digest);
     }
 
-    if (!is_split || find_majority(comparison, &right_digest) || group->is_undecided)
+    if (!is_split || find_majority(comparison, ROUND_NEWEST, &right_digest) || group->is_undecided)
         return;
 
     group->is_undecided = true;
     alarm_raise(group->node, NODE_ALARM_DIVERGED,
-                "slot %u: replicas differ at index %" PRIu64 " and no state has a majority", group->slot,
-                comparison->leader_state.index);
+                "slot %u: replicas differ at index %" PRIu64 " and no state has a majority", group->slot, asked->index);
     log_error("node", "replicas differ, and no majority of them is equal: refusing appends", "slot=%u index=%" PRIu64,
-              group->slot, comparison->leader_state.index);
+              group->slot, asked->index);
 }
 
-/* Ends the previous round, begins a new one, and sets *ret to the question for the followers. Returns false if this
- * node cannot compare the slot now. */
-static bool begin_round(struct group *group, struct wire_digest *ret)
+static bool is_any_awaited(const struct comparison *comparison)
+{
+    for (uint32_t i = 0; i < comparison->records_count; i++)
+        if (comparison->records[i].is_awaited)
+            return true;
+    return false;
+}
+
+static void hold_newest_round(struct comparison *comparison)
+{
+    comparison->asked[ROUND_HELD] = comparison->asked[ROUND_NEWEST];
+    for (uint32_t i = 0; i < comparison->records_count; i++) {
+        comparison->records[i].answers[ROUND_HELD].is_given = false;
+        comparison->records[i].is_awaited = true;
+    }
+}
+
+static struct wire_digest question_of(const struct group *group, enum round round)
+{
+    const struct row_applied *asked = &checks_of(group)->comparison->asked[round];
+    return (struct wire_digest){
+        .slot = group->slot, .verdict = DIGEST_FROM_LEADER, .index = asked->index, .digest = asked->digest};
+}
+
+/* Ends the previous round, and begins a new one. Returns false if this node cannot compare the slot now. */
+static bool begin_round(struct group *group)
 {
     struct node *node = group->node;
     if (group->role != RAFT_LEADER || group_is_alone(group) || group->applied == 0)
@@ -333,7 +392,7 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     /* If this node was elected again since its last round, the results of that round are out of date. */
     if (comparison->term != status.term) {
         comparison->records_count = 0;
-        comparison->leader_state.index = 0;
+        comparison->asked[ROUND_NEWEST].index = comparison->asked[ROUND_HELD].index = 0;
         comparison->self_last_result = NODE_UNCHECKED;
         group->is_undecided = false;
     }
@@ -345,15 +404,17 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
 
     /* Choose the state to ask about. In an idle slot, all replicas stop at the same index, so the last applied state
      * (`local`) will do. In a busy slot, only the multiples of NODE_DIGEST_STRIDE are recorded by all replicas. So
-     * prefer the newest multiple, if the slot has passed one since the previous question. */
+     * prefer the newest multiple, if the slot has passed one since the previous question. For a slow member, that is
+     * the previous held one. */
+    bool will_hold = !is_any_awaited(comparison);
     const struct row_applied *at_stride = ring_newest(&comparison->strides);
-    if (at_stride != NULL && at_stride->index > comparison->leader_state.index)
+    if (at_stride != NULL && at_stride->index > comparison->asked[will_hold ? ROUND_HELD : ROUND_NEWEST].index)
         local = *at_stride;
 
-    comparison->leader_state = local;
+    comparison->asked[ROUND_NEWEST] = local;
     comparison->has_quarantined_self = false;
-    *ret = (struct wire_digest){
-        .slot = group->slot, .verdict = DIGEST_FROM_LEADER, .index = local.index, .digest = local.digest};
+    if (will_hold)
+        hold_newest_round(comparison);
     return true;
 }
 
@@ -361,23 +422,33 @@ void digest_each_second(struct node *node)
 {
     struct checks *checks = node->checks;
     uint32_t slots_count = MIN(node->groups_count, NODE_DIGEST_GROUPS);
-    struct wire_digest *digests = arena_alloc(&node->scratch, slots_count * sizeof(*digests));
+    struct group *begun[NODE_DIGEST_GROUPS];
     uint32_t count = 0;
 
     /* Only slots_count slots begin a round in each second, so they take turns. */
     for (uint32_t i = 0; i < slots_count && !node->is_failed; i++) {
         struct group *group = &node->groups[checks->next_digest_slot];
         checks->next_digest_slot = (checks->next_digest_slot + 1) % node->groups_count;
-        if (begin_round(group, &digests[count]))
-            count++;
+        if (begin_round(group))
+            begun[count++] = group;
         group_mark_stats_stale(group);
     }
 
-    /* Every other node gets all questions, in one frame. Answers from nodes that are not members of a slot are ignored
-     * later. */
-    for (uint32_t p = 0; p < node->peers_count && count > 0; p++)
-        if (node->peers[p].member.id != node->options.id)
-            send_digests(node, node->peers[p].member.id, digests, count);
+    /* Every other node gets a question for each of these slots, in one frame. Answers from nodes that are not members
+     * of a slot are ignored later. */
+    for (uint32_t p = 0; p < node->peers_count && count > 0; p++) {
+        node_id peer = node->peers[p].member.id;
+        if (peer == node->options.id)
+            continue;
+
+        struct wire_digest questions[NODE_DIGEST_GROUPS];
+        for (uint32_t i = 0; i < count; i++) {
+            const struct member_record *record = find_record(comparison_of(begun[i]), peer);
+            bool owes_answer = record != NULL && record->is_awaited;
+            questions[i] = question_of(begun[i], owes_answer ? ROUND_HELD : ROUND_NEWEST);
+        }
+        send_digests(node, peer, questions, count);
+    }
 }
 
 /* ---- the leader compares --------------------------------------------------------------------- */
@@ -391,6 +462,7 @@ static void quarantine_member(struct group *group, struct member_record *record,
     assert(record->peer != group->node->options.id);
     struct node *node = group->node;
     record->is_repair_ordered = true;
+    leave_held_round(record);
     if (record->last_result != NODE_DIVERGED) {
         record->last_result = NODE_DIVERGED;
         log_error("node", "a replica has diverged from the majority: replacing it with a full copy",
@@ -455,8 +527,7 @@ void digest_quarantine_member(struct group *group, node_id member, raft_index in
      * called only because it creates them, so its question is not sent. The leader has no record of itself, and needs
      * none. */
     struct member_record *record = find_record(comparison_of(group), member);
-    struct wire_digest unused;
-    if (record == NULL && begin_round(group, &unused))
+    if (record == NULL && begin_round(group))
         record = find_record(comparison_of(group), member);
 
     if (member == group->node->options.id)
@@ -465,51 +536,55 @@ void digest_quarantine_member(struct group *group, node_id member, raft_index in
         quarantine_member(group, record, index, right_digest);
 }
 
-/* Tells the jobs and the proofs how far the replicas are known to be equal. The leader's digest must have a majority. */
-static void publish_equal_indexes(struct group *group)
+/* Tells the jobs and the proofs how far the replicas are known to be equal. The leader's digest at `index` must have a
+ * majority. */
+static void publish_equal_indexes(struct group *group, raft_index index)
 {
     const struct comparison *comparison = comparison_of(group);
-    raft_index lowest = group->majority_equal_index = comparison->leader_state.index;
+    raft_index lowest = index;
     for (uint32_t i = 0; i < comparison->records_count; i++)
         lowest = MIN(lowest, comparison->records[i].equal_index);
+    group->majority_equal_index = MAX(group->majority_equal_index, index);
     group->all_equal_index = MAX(group->all_equal_index, lowest);
 }
 
 /* Judges the round with the answers so far, once a digest has a majority. Records the result of each replica that
  * has answered, and quarantines those that differ. Called after each answer. */
-static void judge_round(struct group *group)
+static void judge_round(struct group *group, enum round round)
 {
     struct comparison *comparison = comparison_of(group);
+    const struct row_applied *asked = &comparison->asked[round];
     struct hash128 right_digest = {0};
-    if (!find_majority(comparison, &right_digest))
+    if (!find_majority(comparison, round, &right_digest))
         return;
 
-    group->is_undecided = false;
+    if (round == ROUND_NEWEST) /* the held round may be older than the split */
+        group->is_undecided = false;
 
     /* The leader itself is wrong, so it cannot repair anyone. It quarantines itself, once per round, and leaves all
      * repairs to the next leader. */
-    if (!hash128_is_equal(comparison->leader_state.digest, right_digest)) {
+    if (!hash128_is_equal(asked->digest, right_digest)) {
         if (!comparison->has_quarantined_self) {
             comparison->has_quarantined_self = true;
-            quarantine_as_leader(group, comparison->leader_state.index);
+            quarantine_as_leader(group, asked->index);
         }
         return;
     }
 
     comparison->self_last_result = NODE_CHECKED_OK;
-    comparison->self_index = comparison->leader_state.index;
+    comparison->self_index = MAX(comparison->self_index, asked->index);
     for (uint32_t i = 0; i < comparison->records_count; i++) {
         struct member_record *record = &comparison->records[i];
-        if (!record->has_answered)
+        if (!record->answers[round].is_given)
             continue;
-        if (hash128_is_equal(record->digest, right_digest)) {
+        if (hash128_is_equal(record->answers[round].digest, right_digest)) {
             record->last_result = NODE_CHECKED_OK;
-            record->equal_index = comparison->leader_state.index;
+            record->equal_index = MAX(record->equal_index, asked->index);
         } else if (!record->is_repair_ordered) {
-            quarantine_member(group, record, comparison->leader_state.index, right_digest);
+            quarantine_member(group, record, asked->index, right_digest);
         }
     }
-    publish_equal_indexes(group);
+    publish_equal_indexes(group, asked->index);
 }
 
 /* Returns the bitwise complement. A quarantined replica answers with the complement of the leader's digest, so that
@@ -523,14 +598,14 @@ static struct hash128 inverse_of(struct hash128 digest)
  *
  * The member is known to be wrong, so no majority has to confirm that. Waiting for a majority could block the repair
  * for ever, if other members have left since the quarantine began. */
-static bool repair_if_quarantined(struct group *group, struct member_record *record, const struct wire_digest *received)
+static bool repair_if_quarantined(struct group *group, struct member_record *record,
+                                  const struct row_applied *leader_state, const struct wire_digest *received)
 {
-    const struct row_applied *leader_state = &comparison_of(group)->leader_state;
     if (!hash128_is_equal(received->digest, inverse_of(leader_state->digest)))
         return false;
 
-    /* Record the answer, but do not set record->has_answered. That flag would make the inverted digest count in the
-     * search for a majority, as if it were the member's real digest. */
+    /* The inverted digest stays out of record->answers. There it would count in the search for a majority, as if it
+     * were the member's real digest. */
     STAT_ADD(group->node, digests_different_total, 1);
     record->index = received->index;
     record->silent_rounds = 0;
@@ -546,29 +621,46 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     struct comparison *comparison = comparison_of(group);
     struct member_record *record = find_record(comparison, from);
     bool still_leads = group->role == RAFT_LEADER && comparison->term == raft_current_term(group->raft);
-    if (!still_leads || received->index != comparison->leader_state.index)
-        return; /* it answers an earlier comparison */
 
-    /* Ignore a sender that is no member (it has no record), and a member's second answer. Also ignore the answer if an
-     * install for the member began in this round, because the digest may still be that of the old rows. */
-    if (record == NULL || record->has_answered || record->is_being_replaced)
+    /* Ignore a sender that is no member (it has no record). Also ignore the answer if an install for the member began
+     * in this round, because the digest may still be that of the old rows. */
+    if (!still_leads || record == NULL || record->is_being_replaced)
         return;
+
+    /* Only a member's first answer to an open round counts. */
+    const bool is_for[ROUNDS] = {[ROUND_NEWEST] = received->index == comparison->asked[ROUND_NEWEST].index &&
+                                                  !record->answers[ROUND_NEWEST].is_given,
+                                 [ROUND_HELD] =
+                                     received->index == comparison->asked[ROUND_HELD].index && record->is_awaited};
+    if (!is_for[ROUND_NEWEST] && !is_for[ROUND_HELD])
+        return;
+    const struct row_applied *asked = &comparison->asked[is_for[ROUND_HELD] ? ROUND_HELD : ROUND_NEWEST];
+    if (is_for[ROUND_HELD])
+        record->is_awaited = false;
 
     if (received->verdict == DIGEST_UNKNOWN) {
         STAT_ADD(node, digests_unknown_total, 1);
         return;
     }
-    if (repair_if_quarantined(group, record, received))
+    if (repair_if_quarantined(group, record, asked, received))
         return;
 
-    bool is_equal = hash128_is_equal(received->digest, comparison->leader_state.digest);
+    bool is_equal = hash128_is_equal(received->digest, asked->digest);
     STAT_ADD(node, digests_equal_total, is_equal);
     STAT_ADD(node, digests_different_total, !is_equal);
-    record->has_answered = true;
-    record->digest = received->digest;
+    const struct answer answer = {.is_given = true, .digest = received->digest};
     record->index = received->index;
     record->silent_rounds = 0;
-    judge_round(group);
+
+    /* The newest round comes last, so that its result stands. */
+    if (is_for[ROUND_HELD]) {
+        record->answers[ROUND_HELD] = answer;
+        judge_round(group, ROUND_HELD);
+    }
+    if (is_for[ROUND_NEWEST]) {
+        record->answers[ROUND_NEWEST] = answer;
+        judge_round(group, ROUND_NEWEST);
+    }
     group_mark_stats_stale(group);
 }
 
@@ -612,8 +704,14 @@ static void receive_question(struct group *group, node_id from, const struct wir
     bool hides_quarantine = group->is_diverged && group->node->has_damaged_table &&
                             group->node->now_ms < checks_of(group)->hide_quarantine_until_ms;
 
+    /* After a full copy, is_diverged stays set until the last rows are synced. To report that would cause another
+     * copy. */
+    bool is_copied = group->state == REPLICA_FINISHING || group->state == REPLICA_NORMAL;
+    bool awaits_sync = group->is_diverged && is_copied && !group_is_quarantined(group);
+    bool is_being_replaced = group->state == REPLICA_INSTALLING || awaits_sync;
+
     /* Answer "unknown" if the sender is not the leader, the rows are being replaced, or the quarantine is hidden. */
-    if (group->leader != from || group->state == REPLICA_INSTALLING || hides_quarantine) {
+    if (group->leader != from || is_being_replaced || hides_quarantine) {
         send_answer(group, from, question, /* local: unknown */ NULL);
         return;
     }
@@ -638,15 +736,15 @@ static void receive_question(struct group *group, node_id from, const struct wir
         local = &stored;
     }
 
-    /* This replica has not begun to apply the index. Keep the question: digest_on_applied answers it when the replica
-     * gets there. */
-    if (local == NULL && question->index > group->applying) {
+    /* Keep a question about an index that is not applied yet: digest_on_applied answers it when the replica gets there.
+     * A halted replica skips the entries up to `applying`. */
+    if (local == NULL && question->index > (replica_is_halted(group) ? group->applying : group->applied)) {
         comparison->deferred_question = *question;
         comparison->deferred_question_from = from;
         return;
     }
 
-    send_answer(group, from, question, local);
+    answer_with_state(group, from, question, local);
 }
 
 void digest_receive(struct node *node, node_id from, const struct wire_digest *digests, uint32_t count)

@@ -55,7 +55,7 @@ void proof_applied(struct group *group, struct msg_proven proven); /* a PROOF co
  * have changed the slot's members meanwhile. */
 void proof_finish_call(struct group *group, struct node_call *call);
 /* For a slot that this node leads: reports to *ret, as overdue work, a delete job whose last change is not yet
- * proven to be applied by every replica. */
+ * proven to be applied by every replica, and a purge whose proof waits only for digests. */
 void proof_get_overdue(const struct group *group, struct node_metrics *ret);
 
 /* ---- attest.c, attest_codec.c ----------------------------------------------------------------- */

@@ -20,12 +20,16 @@
 /* Time for the nodes to answer the periodic call, and for the command to be applied. */
 enum { CALL_MS = 5000 };
 
+/* A proof that has waited for digests for this long, and for NODE_DIGEST_ROUNDS more rounds, is overdue. */
+enum { DIGEST_WAIT_MS = 60000 };
+
 struct slot_proof {
     struct msg_unproven cached; /* as last read. Its `proven` may be lower than what the slot has recorded */
     raft_term cached_in_term;   /* the term in which `cached` was read; 0: it must be read again */
     struct reads_gate gate;
     struct node_call call; /* the periodic call */
     bool is_calling;
+    struct owed digest_wait; /* all nodes have purged a delete, and its proof lacks only their digests */
 };
 
 struct proofs {
@@ -107,15 +111,20 @@ static struct command_proof proof_from(const struct group *group, const struct n
         ret.purged = MIN(ret.purged, answers->items[i].purged[PURGE_ALL]);
     }
 
-    /* A replica that has lost a row can apply a delete without effect, and then has nothing to purge. Only its digest
-     * shows that. */
-    if (!group_is_alone(group))
-        ret.erased = MIN(ret.erased, group->all_equal_index);
-
     /* A proof must keep the order purged <= erased <= applied. */
     ret.erased = MIN(ret.erased, ret.applied);
     ret.purged = MIN(ret.purged, ret.erased);
     return ret;
+}
+
+/* A replica that has lost a row can apply a delete without effect, and then has nothing to purge. Only its digest shows
+ * that, so this lowers the proof to what the digests confirm. */
+static struct command_proof limit_to_compared(const struct group *group, struct command_proof proof)
+{
+    if (!group_is_alone(group))
+        proof.erased = MIN(proof.erased, group->all_equal_index);
+    proof.purged = MIN(proof.purged, proof.erased);
+    return proof;
 }
 
 /* Whether a proof that advances from old_index to new_index thereby reaches wanted_index. False if wanted_index is 0,
@@ -139,6 +148,13 @@ static bool proves_something_new(const struct group *group, const struct node_ca
     return newly_covers(proof.applied, cached->proven.applied, to_apply) ||
            newly_covers(proof.erased, cached->proven.erased, to_erase) ||
            newly_covers(proof.purged, cached->proven.purged, to_purge);
+}
+
+/* Whether the proof covers the oldest delete that is not yet proven to be erased or purged. */
+static bool proves_next_purge(const struct msg_unproven *cached, struct command_proof proof)
+{
+    return newly_covers(proof.erased, cached->proven.erased, cached->unerased) ||
+           newly_covers(proof.purged, cached->proven.purged, cached->unpurged);
 }
 
 /* Whether the slot should record the proof that the answers to the call give. */
@@ -175,9 +191,15 @@ void proof_finish_call(struct group *group, struct node_call *call)
     assert(call->kind == NODE_CALL_REPLICAS);
     assert(!call->priv.is_part); /* the call to all nodes, not its copy for one of them */
 
-    const struct command command = {.kind = COMMAND_PROOF,
-                                    .proof = proof_from(group, call->admin, call->replicas.delete_index)};
+    struct command_proof answered = proof_from(group, call->admin, call->replicas.delete_index);
+    const struct command command = {.kind = COMMAND_PROOF, .proof = limit_to_compared(group, answered)};
     assert_is_proven(command.proof, call);
+
+    struct slot_proof *proof = proof_of(group);
+    if (call == &proof->call) {
+        bool waits = proves_next_purge(&proof->cached, answered) && !proves_next_purge(&proof->cached, command.proof);
+        owed_set(&proof->digest_wait, group->node->now_ms, waits ? "uncompared" : NULL);
+    }
 
     /* If nothing is proposed, the call ends at once. It has not failed: its result is the answers. */
     struct raft_pos pos;
@@ -260,6 +282,10 @@ static void call_done(struct node_call *call, void *arg)
 /* Starts the periodic call if this node leads the slot, and the call would probably prove something. */
 static void prove_slot(struct group *group, struct slot_proof *proof)
 {
+    bool was_waiting = proof->digest_wait.blocked_by != NULL;
+    if (was_waiting && (group->role != RAFT_LEADER || !is_worth_asking(group, &proof->cached)))
+        owed_set(&proof->digest_wait, group->node->now_ms, NULL);
+
     if (group->role != RAFT_LEADER || !replica_is_complete(group) || proof->is_calling)
         return;
     if (!read_unproven(group, proof) || !is_worth_asking(group, &proof->cached))
@@ -268,7 +294,7 @@ static void prove_slot(struct group *group, struct slot_proof *proof)
     /* Ask about all deletes that this node has applied. proof_finish_call records what the answers prove. */
     proof->call = (struct node_call){.kind = NODE_CALL_REPLICAS,
                                      .slot = group->slot,
-                                     .replicas.delete_index = group->applied,
+                                     .replicas = {.delete_index = group->applied, .is_patient = true},
                                      .deadline_ms = group->node->now_ms + CALL_MS,
                                      .on_done = call_done,
                                      .arg = proof};
@@ -291,4 +317,11 @@ void proof_get_overdue(const struct group *group, struct node_metrics *ret)
     if (proof->cached.job_waiting_since_ms != 0)
         overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot,
                       (int64_t)(node_time_ms(group->node) - proof->cached.job_waiting_since_ms), "replica_behind");
+
+    if (proof->digest_wait.blocked_by != NULL) {
+        int64_t round_ms = (int64_t)(group->node->groups_count / NODE_DIGEST_GROUPS + 1) * NODE_SECOND_MS;
+        int64_t late_from_ms = proof->digest_wait.since_ms + DIGEST_WAIT_MS + NODE_DIGEST_ROUNDS * round_ms;
+        overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, (int64_t)group->node->now_ms - late_from_ms,
+                      proof->digest_wait.blocked_by);
+    }
 }

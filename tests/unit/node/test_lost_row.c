@@ -289,6 +289,93 @@ START_TEST(a_job_that_ends_in_parts_leaves_no_user_row)
 }
 END_TEST
 
+/* Sends ten messages a second through the leader, until the erasure at `index` is proven. */
+static void send_until_proven(struct world *world, node_id leader, raft_index index)
+{
+    for (uint64_t began_us = world->now_us; test_state(world, leader).proven.erased < index;) {
+        ck_assert_msg(world->now_us - began_us < PROOF_MS * 1000ull, "no proof");
+        test_send(world, leader, "busy");
+        world_run(world, 100);
+    }
+}
+
+static const struct lag {
+    uint32_t nodes;
+    uint64_t disk_ms, link_ms; /* of the last node. Of five nodes, the fourth is half as slow */
+    bool has_lost_row;
+} lags[] = {{3, .disk_ms = 1000},
+            {3, .disk_ms = 4000},
+            {3, .link_ms = 800},
+            {5, .disk_ms = 3000},
+            {5, .link_ms = 1400},
+            {3, .disk_ms = 1000, .has_lost_row = true},
+            {5, .link_ms = 800, .has_lost_row = true}};
+
+/* The follower never answers within a round. The second erasure is proven by another leader. */
+START_TEST(a_slow_follower_only_delays_a_proof)
+{
+    const struct lag *lag = &lags[_i];
+    node_id leader, slow = lag->nodes;
+    struct world *world = test_world(lag->nodes, &leader);
+    make_leader(world, 1);
+    for (int seq = 1; seq <= 5; seq++)
+        test_commit(world, 1, 0, test_append_as("ann", "room"));
+    world_run(world, SETTLE_MS);
+    if (lag->has_lost_row) {
+        struct store_key key;
+        ck_assert(find_key(world->machines[slow].disk, STORE_CHANNELS, 0, &key));
+        lose_row(world, slow, STORE_CHANNELS, &key);
+    }
+
+    for (node_id id = slow, divisor = 1; id > lag->nodes / 2 + 1; id--, divisor++) {
+        world->machines[id].slow_ms = lag->disk_ms / divisor;
+        for (node_id other = 1; other <= lag->nodes; other++)
+            world->delay_ms[id][other] = world->delay_ms[other][id] = lag->link_ms / divisor;
+    }
+
+    send_until_proven(world, 1, test_commit(world, 1, 0, test_erase("room", 1)));
+    make_leader(world, 2);
+    for (int i = 0; i < 200; i++) { /* until it knows the follower's log, a purge would cut that off */
+        test_send(world, 2, "busy");
+        world_run(world, 100);
+    }
+    send_until_proven(world, 2, test_commit(world, 2, 0, test_erase("room", 5)));
+
+    for (node_id id = 1; id <= lag->nodes; id++)
+        ck_assert_uint_eq(count_erased(world->machines[id].disk, OF_MESSAGE, NULL), 0);
+    uint64_t repairs = test_metrics(world, 1).catchups[NODE_BY_FULL][NODE_WHY_DIVERGED] +
+                       test_metrics(world, 2).catchups[NODE_BY_FULL][NODE_WHY_DIVERGED];
+    ck_assert_uint_eq(repairs, lag->has_lost_row);
+    world_free(world);
+}
+END_TEST
+
+static bool is_digest_of_node_3(const struct parcel *parcel, void *arg)
+{
+    (void)arg;
+    return parcel->kind == PARCEL_DIGESTS && parcel->from == 3;
+}
+
+START_TEST(a_proof_that_waits_for_digests_is_overdue)
+{
+    struct world *world = world_with_messages();
+    make_leader(world, 1);
+    world_drop_if(world, is_digest_of_node_3, NULL);
+    erase(world, OF_MESSAGE);
+    world_run(world, 30000);
+    ck_assert_uint_eq(test_metrics(world, 1).overdue[NODE_WORK_PURGE].ms, 0);
+    world_run(world, PROOF_MS);
+    ck_assert(!is_proven(world, OF_MESSAGE));
+    ck_assert_pstr_eq(test_metrics(world, 1).overdue[NODE_WORK_PURGE].blocked_by, "uncompared");
+
+    world_drop_if(world, NULL, NULL);
+    expect_true_proof(world, OF_MESSAGE, NULL, "with digests");
+    world_run(world, SETTLE_MS);
+    ck_assert_uint_eq(test_metrics(world, 1).overdue[NODE_WORK_PURGE].ms, 0);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_lost_row(void)
 {
     Suite *suite = suite_create("lost_row");
@@ -298,6 +385,8 @@ Suite *suite_lost_row(void)
     tcase_add_test(tcase, an_erasure_forgets_the_channels_that_are_named_after_its_user);
     tcase_add_loop_test(tcase, no_lost_row_makes_a_proof_false, 0, 2 * ERASURES);
     tcase_add_test(tcase, a_job_that_ends_in_parts_leaves_no_user_row);
+    tcase_add_loop_test(tcase, a_slow_follower_only_delays_a_proof, 0, ARRAY_LEN(lags));
+    tcase_add_test(tcase, a_proof_that_waits_for_digests_is_overdue);
     suite_add_tcase(suite, tcase);
     return suite;
 }
