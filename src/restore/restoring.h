@@ -19,6 +19,7 @@ struct restore {
     struct restore_options options;
     struct restore_plan plan;
     uint64_t trusted_ms;           /* the time that the new cluster trusts */
+    uint32_t feature_level;        /* the highest of the sources so far */
     const char *first_source_name; /* name of the first source, which determines the plan's cluster */
     struct cluster_identity clusters[RESTORE_SOURCES_MAX]; /* of each source */
     bool is_empty[RESTORE_SOURCES_MAX];                    /* the source is a node that has only started empty */
@@ -52,6 +53,9 @@ static inline bool is_damage(enum err err)
 /* ---- restore.c ------------------------------------------------------------------------------------- */
 /* Calls on_progress. Errors: ERR_INTERRUPTED  the callback asks to stop */
 MUST_USE enum err report_progress(const struct restore *restore, struct why *why);
+/* Checks that this build can read rows with this head, and raises restore->feature_level to their level.
+ * Errors: as backup_check_level */
+MUST_USE enum err accept_level(struct restore *restore, const struct backup_head *head, struct why *why);
 /* Adds the name of the source to an error that comes from its data, and returns err. */
 enum err blame(const struct restore_source *source, enum err err, struct why *why);
 /* Reports a warning about the current slot of a source, as "'SOURCE': slot N EFFECT: CAUSE". */

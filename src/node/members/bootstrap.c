@@ -64,8 +64,7 @@ static void publish_identity(struct node *node)
 }
 
 /* Stores the cluster identity, the first member table and this node's id, and syncs them to disk. Afterwards the
- * node may vote and store entries. Also stores the current `table`, if it is not NULL and is newer than the first
- * table. */
+ * node may vote and store entries. Also stores the current `table`, or the first one if `table` is NULL or no newer. */
 static enum err save_membership(struct node *node, const struct cluster_identity *identity, const struct members *first,
                                 const struct members *table, struct why *why)
 {
@@ -78,8 +77,10 @@ static enum err save_membership(struct node *node, const struct cluster_identity
         store_put_node_id(batch, node->store, node->options.id);
     cluster_identity_encode_row(&encoded, identity, first);
     store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_CLUSTER, buf_bytes(&encoded));
-    if (table != NULL && table->revision > 0)
-        table_put(batch, table);
+
+    /* Even revision 0 is stored here, because the 'lethed restore' of 0.1.0 looks nowhere else for the feature level.
+     * It also replaces the placeholder of a restore. */
+    table_put(batch, table != NULL && table->revision > 0 ? table : first);
     parts_put_configs(node, batch);
 
     FAILPOINT("members.begin");

@@ -74,7 +74,6 @@ static enum err load_newest(struct store *store, struct members *table, struct w
 
 void table_put(struct store_batch *batch, const struct members *table)
 {
-    assert(table->revision > 0); /* load_newest ignores revision 0 */
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, table->revision);
     members_encode(&buf, table);
@@ -452,6 +451,17 @@ void table_tick(struct node *node)
 
 /* ---- at the start ---------------------------------------------------------------------------- */
 
+/* Gives the table of a restored, blank node the feature level of its rows, so that it admits no older build. The stored
+ * table is a placeholder (src/restore/restore.c), of which nothing else counts. */
+static enum err load_restored_level(struct store *store, struct members *table, struct why *why)
+{
+    struct members placeholder = {0};
+    enum err err = table_load(store, STORE_SLOT_KNOWN_MEMBERS, &placeholder, why);
+    table->feature_level = placeholder.feature_level;
+    members_done(&placeholder);
+    return err;
+}
+
 enum err table_boot(struct node *node, struct why *why)
 {
     struct members *table = &node->membership->table;
@@ -466,7 +476,9 @@ enum err table_boot(struct node *node, struct why *why)
     else
         table_of_one(node, table);
 
-    enum err err = load_newest(node->store, table, why);
+    bool has_placeholder = node->is_restored && members_is_blank(node);
+    enum err err =
+        has_placeholder ? load_restored_level(node->store, table, why) : load_newest(node->store, table, why);
     if (err != OK)
         return err;
 

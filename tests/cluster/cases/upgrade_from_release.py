@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Three nodes of the last release are upgraded one by one beside traffic, go back, are upgraded again, and finalize.
 Limits and erasures run at every step, because their commands depend on the feature level. A single node does the
-same."""
+same. The last release refuses all data of the new level."""
 import itertools
 import os
 
 from tests.lib import LETHED, PATIENCE, Skip, check, equal, retry, wait_job, wait_until
 from tests.lib.programs import RELEASED
+from tests.lib.programs import run as run_program
+from tests.lib.rescue import back_up, restore
 
 from .upgrade import Supervisor, in_force, told
 
@@ -45,6 +47,45 @@ def finalize(cluster):
     wait_until(lambda: in_force(cluster) == level, PATIENCE, "the new level is in force")
 
 
+def expect_no_start(node):
+    node.program = RELEASED
+    node.start()
+    wait_until(lambda: not node.is_running(), PATIENCE, "the last release refuses the data")
+    check("start a newer build" in node.log_text(1), node.log_tail(8))
+    node.program = LETHED
+
+
+def expect_no_restore(context, *sources):
+    into = os.path.join(context.directory, "refused")
+    code, _, err = run_program(
+        [RELEASED, "restore", "--from", *sources, "--data-dir", into, "--yes"], 60, may_fail=True
+    )
+    check(code != 0 and "level 2" in err, f"the last release restores {sources}: {code}: {err}")
+
+
+def refuse_new_data(context):
+    """The data of clusters that have begun with the new level, and so were never finalized."""
+    for count in (1, 3):
+        cluster = context.cluster(count, slot_count=2)
+        cluster.start()
+        cluster.nodes[0].insist("POST", "/v1/channels/2/kept/messages", {"payload": "kept"}, expect=201)
+        backup = back_up(context, cluster.nodes, f"backup-of-{count}")
+        for node in cluster.nodes:
+            node.kill()
+            expect_no_restore(context, node.data_dir)
+        expect_no_restore(context, backup)
+
+    for name, source in (("from-backup", backup), ("from-directory", cluster.nodes[0].data_dir)):
+        node = restore(context, name, [source], 2)
+        expect_no_start(node)
+        node.start().wait_ready()
+        equal(node.stop(), 0, "the exit code")
+        expect_no_restore(context, node.data_dir)
+        node.start().wait_ready()
+        equal(node.insist("GET", "/v1/channels/2/kept", expect=200).json["message_count"], 1, "messages")
+        equal(node.stop(), 0, "the exit code")
+
+
 def upgrade_single_node(context, users):
     cluster, node = context.single(slot_count=2)
     node.program = RELEASED
@@ -53,13 +94,17 @@ def upgrade_single_node(context, users):
         node.ask("POST", "/v1/channels/2/kept/messages", {"payload": "kept"}, expect=201)
         restart_as(node, program).wait_ready()
         use_features([node], next(users))
+
+    restored = restore(context, "level-1", [back_up(context, [node])], 2)
+    restored.program = RELEASED
+    restored.start().wait_ready()
+    equal(restored.stop(), 0, "the exit code")
+
     finalize(cluster)
     use_features([node], next(users))
 
-    restart_as(node, RELEASED)
-    wait_until(lambda: not node.is_running(), PATIENCE, "the last release refuses the data")
-    check("start a newer build" in node.log_text(1), node.log_tail(8))
-    node.program = LETHED
+    equal(node.stop(), 0, "the exit code")
+    expect_no_start(node)
     node.start().wait_ready()
     equal(node.ask("GET", "/v1/channels/2/kept", expect=200).json["message_count"], 3, "messages")
     equal(node.stop(), 0, "the exit code")
@@ -82,6 +127,7 @@ def run(context):
     if not os.access(RELEASED, os.X_OK):
         raise Skip(f"no {RELEASED}: make cluster-tools, in a clone with its history")
     users = (f"user{number}" for number in itertools.count())
+    refuse_new_data(context)
     upgrade_single_node(context, users)
 
     cluster = context.cluster(3, slot_count=4)
