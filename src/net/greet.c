@@ -462,6 +462,14 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
         peer = *ret_peer;
     }
 
+    if (is_self_blank && hello->feature_level < net->restored_level) {
+        (void)why_set(
+            why, ERR_WRONG_FORMAT,
+            "node %s supports feature level %u, and the restored data has level %u: start it with a newer build",
+            hello->name, hello->feature_level, net->restored_level);
+        return net_count_refusal(net, NET_REFUSAL_VERSION, ERR_WRONG_FORMAT);
+    }
+
     /* Last, make sure that the sender has not lost data since this node saw it, and remember its current start for the
      * next handshake. This protects votes and log entries. A blank node has no part in either, so it skips this. */
     if (is_self_blank)

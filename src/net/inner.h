@@ -148,7 +148,7 @@ struct net {
     uint8_t nonce[HELLO_NONCE_BYTES];
     uint8_t starts[HELLO_STARTS_MAX * HELLO_START_BYTES]; /* see struct hello */
     size_t starts_len;
-    uint32_t feature_level, slot_count;
+    uint32_t feature_level, restored_level, slot_count;
     struct cluster_identity identity;
     struct cluster_part part;
     char *cluster_id, *peer_address, *http_address, *software, *zone; /* owned */

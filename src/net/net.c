@@ -189,6 +189,7 @@ static struct net *net_new(const struct net_options *options)
     copy_start_nonces(net, options);
 
     net->feature_level = options->feature_level;
+    net->restored_level = options->restored_level;
     net->slot_count = options->slot_count;
     net->cluster_id = alloc_string(options->cluster_id);
     net->identity = options->identity;

@@ -116,6 +116,7 @@ struct net_options {
     const uint8_t *starts;
     uint32_t starts_count;
     uint32_t feature_level;
+    uint32_t restored_level; /* while this node is blank, it refuses builds below this feature level */
     uint32_t slot_count;
     const char *listen;               /* host:port; port 0: any free port */
     const char *peer_address;         /* reported to peers: where this node listens; "": unknown */

@@ -422,6 +422,17 @@ enum err offer_save(struct node *node, struct bytes encoded_identity, struct mem
         return ERR_NEW_DIRECTORY;
     }
 
+    /* An older build may have met only the other founders. It must not get copies of the restored rows. */
+    uint32_t restored_level = node->membership->table.feature_level;
+    if (received.first.feature_level < restored_level) {
+        log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node",
+                  "the cluster has begun with a build that cannot read the restored data: upgrade the other nodes, "
+                  "and start them empty",
+                  "level=%u restored_level=%u", received.first.feature_level, restored_level);
+        members_done(&received.first);
+        return ERR_WRONG_FORMAT;
+    }
+
     received.id = self->id;
     if (table->revision > 0) {
         received.table = *table;

@@ -373,6 +373,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.peer_address = "";
     net.http_address = options->http_address;
     net.feature_level = options->feature_level;
+    net.restored_level = node_members(real->node)->feature_level;
     net.software = LETHE_VERSION;
     net.zone = options->zone;
 

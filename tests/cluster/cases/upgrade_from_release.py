@@ -8,7 +8,7 @@ import os
 from tests.lib import LETHED, PATIENCE, Skip, check, equal, retry, wait_job, wait_until
 from tests.lib.programs import RELEASED
 from tests.lib.programs import run as run_program
-from tests.lib.rescue import back_up, restore
+from tests.lib.rescue import back_up, lethed, restore
 
 from .upgrade import Supervisor, in_force, told
 
@@ -75,15 +75,23 @@ def refuse_new_data(context):
             expect_no_restore(context, node.data_dir)
         expect_no_restore(context, backup)
 
-    for name, source in (("from-backup", backup), ("from-directory", cluster.nodes[0].data_dir)):
-        node = restore(context, name, [source], 2)
-        expect_no_start(node)
-        node.start().wait_ready()
-        equal(node.stop(), 0, "the exit code")
-        expect_no_restore(context, node.data_dir)
-        node.start().wait_ready()
-        equal(node.insist("GET", "/v1/channels/2/kept", expect=200).json["message_count"], 1, "messages")
-        equal(node.stop(), 0, "the exit code")
+    expect_no_start(restore(context, "from-directory", [cluster.nodes[0].data_dir], 2))
+    node = restore(context, "from-backup", [backup], 2)
+    expect_no_start(node)
+    node.start().wait_ready()
+    equal(node.insist("GET", "/v1/channels/2/kept", expect=200).json["message_count"], 1, "messages")
+    equal(node.stop(), 0, "the exit code")
+    expect_no_restore(context, node.data_dir)
+
+    mixed = context.cluster(2, slot_count=2)
+    empty, restored = mixed.nodes
+    lethed("restore", "--from", backup, "--data-dir", restored.data_dir, "--yes", code=0)
+    empty.program = RELEASED
+    empty.start()
+    restored.start()
+    wait_until(lambda: "restored data has level" in empty.log_text(), PATIENCE, "the last release is refused")
+    for node in mixed.nodes:
+        node.kill()
 
 
 def upgrade_single_node(context, users):
