@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs the team chat of docs/guides/team-chat.md. LETHE_SERVER, LETHE_TOKEN and LETHE_CACERT select the cluster."""
 import argparse
-import contextlib
 import getpass
 import logging
 import mimetypes
@@ -9,6 +8,7 @@ import os
 import pathlib
 import sqlite3
 import ssl
+import signal
 import sys
 import threading
 import time
@@ -59,8 +59,11 @@ def serve(lethe, team, arguments):
         ("the cleaner", FEED_SECONDS, lambda: lethe.feed("team-chat", cleaner, prefix=rooms)),
     ):
         threading.Thread(target=repeat, args=task, daemon=True).start()
+
+    # A KeyboardInterrupt could close a connection whose thread has just started.
+    signal.signal(signal.SIGINT, lambda *_: threading.Thread(target=server.shutdown).start())
     print(f"The chat is at http://localhost:{arguments.port}. Ctrl-C stops it.", flush=True)
-    with server, contextlib.suppress(KeyboardInterrupt):
+    with server:
         server.serve_forever()
 
 
