@@ -6207,6 +6207,22 @@ components:
           type: integer
           format: int64
           description: As in Message.
+        topic:
+          type: string
+          description: As in Message.
+        setting:
+          type: integer
+          minimum: 0
+          maximum: 255
+          description: As in Message.
+        header:
+          type: object
+          description: As in Message.
+          properties:
+            red_dot:
+              type: integer
+              minimum: 0
+              maximum: 255
         payload: {}
         payload_encoding:
           $ref: '#/components/schemas/Encoding'
