@@ -322,8 +322,8 @@ static void update_brake(struct node *node, const struct poll *poll)
     time->is_watched |= poll->trusted_ms > time->trusted_ms;
     advance_trusted(node, now_ms);
 
-    /* A trusted time in the far future would disable the brake. */
-    time->trusted_ms = MIN(MAX(time->trusted_ms, poll->trusted_ms), now_ms + TIME_OFF_MS);
+    /* A trusted time in the future would weaken the brake. */
+    time->trusted_ms = MIN(MAX(time->trusted_ms, poll->trusted_ms), now_ms + TIME_JUMP_MS);
     if (time->trusted_ms == 0 || (!time->is_watched && now_ms <= time->trusted_ms + TIME_OFF_MS))
         time->trusted_ms = MAX(time->trusted_ms, now_ms);
 

@@ -213,6 +213,26 @@ START_TEST(a_long_step_back_is_not_followed)
 }
 END_TEST
 
+/* _i: an operator confirms the step back, or the nodes take it at a start. */
+START_TEST(the_brake_holds_after_a_step_back_was_followed)
+{
+    struct world *world = time_world(3);
+    shift_all(world, -6 * DAY_MS);
+    world_run(world, 15000);
+    if (_i == 1)
+        restart_all(world);
+    for (node_id id = 1; _i == 0 && id <= world->nodes; id++)
+        ck_assert_int_eq(node_clear_alarm(world_node(world, id), NODE_ALARM_CLOCK_JUMPED, NULL), OK);
+    world_run(world, 15000);
+    expect_brake(world, false);
+
+    shift_all(world, -DAY_MS);
+    world_run(world, 15000);
+    expect_brake(world, true);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_clock_that_was_ahead_at_the_start_is_corrected_without_an_operator)
 {
     struct world *world = time_world(3);
@@ -280,6 +300,7 @@ Suite *suite_time(void)
     tcase_add_test(tcase, a_node_that_was_down_during_a_step_does_not_release_the_brake);
     tcase_add_test(tcase, a_weekend_switched_off_needs_no_operator);
     tcase_add_loop_test(tcase, a_long_step_back_is_not_followed, 0, 2);
+    tcase_add_loop_test(tcase, the_brake_holds_after_a_step_back_was_followed, 0, 2);
     tcase_add_test(tcase, a_clock_that_was_ahead_at_the_start_is_corrected_without_an_operator);
     tcase_add_test(tcase, retries_are_forgotten_after_a_step_back);
     suite_add_tcase(suite, tcase);
