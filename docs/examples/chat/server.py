@@ -6,9 +6,9 @@ import logging
 import mimetypes
 import os
 import pathlib
+import signal
 import sqlite3
 import ssl
-import signal
 import sys
 import threading
 import time
