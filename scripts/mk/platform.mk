@@ -24,7 +24,7 @@ LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,erasure,erasure_c
 LIBRARY_API_TESTS := test_http test_bad_input test_connections test_overload test_access
 test-libraries:
 	$(Q)scripts/install-deps build test
-	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs $(BUILD)/tools/edit-rows" \
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs" \
 	    --then "cluster-run ONLY=$(LIBRARY_CLUSTER_TESTS)" \
 	    -- "api-check T='$(LIBRARY_API_TESTS)'" \
 	    -- formats-check "requirements-check T=names" \

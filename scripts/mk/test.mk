@@ -28,7 +28,7 @@ RUN_STEPS = CK_TIMEOUT_MULTIPLIER=10 BUILD=$(BUILD) MAKE="$(MAKE)" scripts/run-t
 .PHONY: test test-all unit-threads
 .PHONY: system-programs unit-programs test-programs sanitized-programs threaded-programs
 SIM_PROGRAMS := $(addprefix $(BUILD)/sim/,scenario sim-core sim-node sim-founding)
-system-programs: all $(BUILD)/tools/preload.so
+system-programs: all $(BUILD)/tools/preload.so $(BUILD)/tools/edit-rows
 unit-programs: $(UNIT_MODULES:%=$(BUILD)/unit/%) $(BUILD)/sim/scenario
 test-programs: system-programs unit-programs cluster-tools man $(SIM_PROGRAMS)
 # No test of CI runs these. They are built so that a change cannot break them unnoticed.
