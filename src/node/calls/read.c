@@ -43,10 +43,15 @@ bool node_is_current(struct node *node, uint32_t slot)
     return node->world.boot_ms(node->world.arg) < atomic_load(&node_group(node, slot)->current_until_ms);
 }
 
+static bool may_serve(const struct group *group, const struct node_call *call)
+{
+    return replica_may(group, call->read.queries_count == 1 ? query_needed_right(call->read.queries) : REPLICA_READ);
+}
+
 /* Ends the read successfully, or sends it to another member if the replica has become unreadable while it waited. */
 static void finish_or_forward(struct group *group, struct node_call *call)
 {
-    if (!replica_may(group, REPLICA_READ))
+    if (!may_serve(group, call))
         query_forward_or_refuse(group, call);
     else
         waiter_finish(group->node, call, OK, NULL);
@@ -64,7 +69,7 @@ static void wait_until_call_index_applied(struct group *group, struct node_call 
 {
     assert(call->kind == NODE_CALL_READ);
 
-    if (!replica_may(group, REPLICA_READ) || is_satisfied(group, call)) {
+    if (!may_serve(group, call) || is_satisfied(group, call)) {
         finish_or_forward(group, call);
         return;
     }
@@ -147,13 +152,13 @@ void read_start(struct group *group, struct node_call *call)
     if (!has_waited)
         STAT_ADD(node, reads_total, 1);
 
-    if (replica_is_absent(group)) {
+    if (replica_is_absent(group) && !may_serve(group, call)) {
         query_forward_or_refuse(group, call);
     } else if (group->state == REPLICA_HALTED) {
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
-    } else if (!replica_may(group, REPLICA_READ) || should_leave_to_leader(group, call)) {
+    } else if (!may_serve(group, call) || should_leave_to_leader(group, call)) {
         query_forward_or_refuse(group, call);
     } else if (call->read.consistency == NODE_LEADER && is_current_leader(group)) {
         /* The client accepts what a recently confirmed leader has applied, so no read index is needed. */

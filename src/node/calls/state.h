@@ -135,6 +135,8 @@ void query_leader_changed(struct group *group, struct node_call *call);
 #define READ_NO_REPLICA "this node has no replica of the slot: send the request to another one"
 
 /* ---- store_reads.c --------------------------------------------------------------------------- */
+/* Returns what a replica must be allowed to do in order to answer the query. */
+enum replica_right query_needed_right(const struct msg_query *query);
 /* Returns whether the slot exists, and the query reads its rows. */
 bool query_is_of_slot(const struct node *node, const struct msg_query *query, uint32_t slot);
 

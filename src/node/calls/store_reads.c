@@ -10,10 +10,16 @@
 #include "node/limits.h"
 #include "backup/backup.h"
 
-/* Returns the error text that says why this node's replica may not be read, or NULL if it may. */
-static const char *unready_reason(const struct group *group)
+enum replica_right query_needed_right(const struct msg_query *query)
 {
-    if (replica_may(group, REPLICA_READ))
+    bool is_of_job = query->kind == MSG_QUERY_SELECTED && query->selected.below_index != 0;
+    return is_of_job ? REPLICA_WITNESS : REPLICA_READ;
+}
+
+/* Returns the error text that says why this node's replica may not be read, or NULL if it may. */
+static const char *unready_reason(const struct group *group, enum replica_right right)
+{
+    if (replica_may(group, right))
         return NULL;
     if (group->state == REPLICA_HALTED)
         return SLOT_HALTED;
@@ -26,7 +32,8 @@ static const char *unready_reason(const struct group *group)
  *
  * An install may begin during the read. Checking afterwards catches that, because an install marks the replica as
  * unreadable before it changes any row. */
-static enum err outcome_for_client(struct node *node, uint32_t slot, enum err err, struct why *why)
+static enum err outcome_for_client(struct node *node, uint32_t slot, enum replica_right right, enum err err,
+                                   struct why *why)
 {
     if (err == ERR_DISK_FAILED)
         atomic_store(&node->read_failed, true);
@@ -45,7 +52,7 @@ static enum err outcome_for_client(struct node *node, uint32_t slot, enum err er
 
     /* ERR_UNREADY tells the client to ask another node. Return it if this replica is not readable, or if the read has
      * met a damaged row of which another node has a copy. */
-    const char *reason = unready_reason(group);
+    const char *reason = unready_reason(group, right);
     if (err == ERR_CORRUPT && !group_has_only_copy(group))
         reason = READ_DAMAGED_TEXT;
     return reason == NULL ? err : why_set(why, ERR_UNREADY, "%s", reason);
@@ -164,7 +171,7 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
         damage_found(node, slot);
 
     struct why client_why = {.err = OK};
-    enum err client_err = outcome_for_client(node, slot, err, &client_why);
+    enum err client_err = outcome_for_client(node, slot, query_needed_right(query), err, &client_why);
     if (client_err != err) {
         *ret = (struct msg_answer){.err = client_err, .text = arena_copy(arena, bytes_of_string(client_why.text))};
         return why_set(why, client_err, "%s", client_why.text);
@@ -185,7 +192,7 @@ enum err node_open_backup(struct node *node, struct backup_head *head, struct ms
 {
     struct msg_backup *backup = NULL;
     enum err err = msg_backup_open(node->msg, head->slot, head->since, &backup, why);
-    err = outcome_for_client(node, head->slot, err, why);
+    err = outcome_for_client(node, head->slot, REPLICA_READ, err, why);
     if (err != OK) {
         msg_backup_close(backup);
         return err;
@@ -211,5 +218,5 @@ enum err node_read_backup(struct node *node, uint32_t slot, struct msg_backup *b
                           bool *ret_is_last, struct why *why)
 {
     enum err err = msg_backup_next(backup, ret_rows, ret_is_last, why);
-    return err == OK ? OK : outcome_for_client(node, slot, err, why);
+    return err == OK ? OK : outcome_for_client(node, slot, REPLICA_READ, err, why);
 }

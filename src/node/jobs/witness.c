@@ -13,15 +13,8 @@ bool witness_exists(const struct group *group)
     return !group_is_only_voter(group);
 }
 
-/* A replica that is to move away passes reads on, even while it votes. Its successor can answer as a learner. */
-static bool serves_reads(const struct group *group, node_id id)
-{
-    const struct members_replica_set *assigned = &group->replica_set;
-    return assigned->count == 0 || members_has(assigned, id);
-}
-
-/* Returns the other replica that is up and has applied the most; the one that has failed last only if there is no
- * other. 0: none is up. */
+/* Returns the other voter that is up and has applied the most; the one that has failed last only if there is no other.
+ * 0: none is up. */
 static node_id choose_witness(const struct group *group, node_id failed)
 {
     struct raft_status status;
@@ -30,7 +23,7 @@ static node_id choose_witness(const struct group *group, node_id failed)
     const struct raft_progress_status *best = NULL;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        if (!peer->active || !serves_reads(group, peer->peer))
+        if (!peer->active || !raft_is_voter(group->raft, peer->peer))
             continue;
         if (best == NULL || best->peer == failed || (peer->peer != failed && peer->applied > best->applied))
             best = peer;

@@ -9,7 +9,7 @@ static const struct {
     unsigned rights; /* enum replica_right */
     unsigned next;   /* the states that may follow */
 } states[REPLICA_STATES] = {
-    [REPLICA_NORMAL] = {REPLICA_READ | REPLICA_VOTE | REPLICA_LEAD,
+    [REPLICA_NORMAL] = {REPLICA_READ | REPLICA_VOTE | REPLICA_LEAD | REPLICA_WITNESS,
                         BIT(HALTED) | BIT(QUARANTINED) | BIT(INSTALLING) | BIT(REMOVING)},
     [REPLICA_HALTED] = {REPLICA_VOTE | REPLICA_LEAD, BIT(DAMAGED) | BIT(INSTALLING) | BIT(REMOVING)},
     [REPLICA_QUARANTINED] = {REPLICA_VOTE, BIT(DAMAGED) | BIT(INSTALLING) | BIT(REMOVING)},

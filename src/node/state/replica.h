@@ -6,7 +6,9 @@
 
 #include "node/state/group.h"
 
-enum replica_right { REPLICA_READ = 1, REPLICA_VOTE = 2, REPLICA_LEAD = 4 };
+/* REPLICA_WITNESS: to answer the search of a job (jobs/witness.h). Unlike a client, the leader knows that the replica
+ * still gets entries, so one that is to move away may do that too. */
+enum replica_right { REPLICA_READ = 1, REPLICA_VOTE = 2, REPLICA_LEAD = 4, REPLICA_WITNESS = 8 };
 
 /* Changes the state. The table in replica.c must allow the transition. Thread: loop */
 void replica_enter(struct group *group, enum replica_state next);
