@@ -61,7 +61,8 @@ def serve(lethe, team, arguments):
         threading.Thread(target=repeat, args=task, daemon=True).start()
 
     # A KeyboardInterrupt could close a connection whose thread has just started.
-    signal.signal(signal.SIGINT, lambda *_: threading.Thread(target=server.shutdown).start())
+    for number in signal.SIGINT, signal.SIGTERM:
+        signal.signal(number, lambda *_: threading.Thread(target=server.shutdown).start())
     print(f"The chat is at http://localhost:{arguments.port}. Ctrl-C stops it.", flush=True)
     with server:
         server.serve_forever()
