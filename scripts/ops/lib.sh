@@ -1,6 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# lib.sh: functions shared by the scripts in this folder. Sourced, never run. Needs curl and awk.
+# lib.sh: functions shared by the scripts in this folder. Sourced, never run. Needs curl, jq and awk.
 #
 # Variables of this file begin with ops_. The help of a script is the comment at its top.
 # Exit codes: 0 done, 1 refused or failed, 2 usage, 3 no server reached.
@@ -31,6 +31,8 @@ die() {
     echo "$ops_name: $*" >&2
     exit "$code"
 }
+
+command -v jq >/dev/null || die 1 "the program jq is needed"
 
 # A line break in the token would begin another header.
 [ "$(printf %s "${LETHE_TOKEN:-}" | LC_ALL=C tr -d '!-~' | wc -c)" = 0 ] ||
@@ -157,43 +159,18 @@ get() {
     die 3 "cannot reach any of $ops_servers: $(cat "$ops_dir/error")"
 }
 
-# json_objects NAME...: prints one line for each object in the reply that begins with the first NAME: the
-# values of all NAMEs. Strings must not contain spaces or escapes; an empty one is printed as "-".
-json_objects() {
-    awk -v names="$*" '
-    BEGIN { RS = "{"; count = split(names, name, " ") }
-    index($0, "\"" name[1] "\":") == 1 {
-        line = ""
-        for (i = 1; i <= count; i++) {
-            value = ""
-            if (match($0, "\"" name[i] "\":\"?[^,\"}]*")) {
-                value = substr($0, RSTART, RLENGTH)
-                sub(/^"[^"]*":"?/, "", value)
-            }
-            line = line (i > 1 ? " " : "") (value == "" ? "-" : value)
-        }
-        print line
-    }' "$ops_reply"
-}
-
-# json_string NAME: prints the first string member with this name in the reply, without unescaping it
-json_string() {
-    awk -v name="$1" '{
-        if (match($0, "\"" name "\":[ ]*\"([^\"\\\\]|\\\\.)*\"")) {
-            text = substr($0, RSTART, RLENGTH)
-            sub(/^"[^"]*":[ ]*"/, "", text)
-            print substr(text, 1, length(text) - 1)
-            exit
-        }
-    }' "$ops_reply"
-}
-
-# problem: prints the error in the reply on one line
+# problem: prints the error in the reply on one line. A proxy may reply with something other than JSON.
 problem() {
     if [ "$ops_status" = 0 ]; then
         echo "no answer"
         return
     fi
-    detail=$(json_string detail)
-    echo "$ops_status $(json_string code): ${detail:-$(head -c 200 "$ops_reply")}"
+    ops_problem=$(jq -er 'select(.code) | "\(.code): \(.detail // tojson[:200])"' "$ops_reply" 2>/dev/null) ||
+        ops_problem=$(head -c 200 "$ops_reply")
+    echo "$ops_status $ops_problem"
+}
+
+# cluster_in FILE: prints the id of the cluster from a manifest, or from a reply to /v1/cluster. Fails if there is none.
+cluster_in() {
+    jq -er '.cluster_id | select(test("^[0-9a-f]+$"))' "$1" 2>/dev/null
 }
