@@ -179,7 +179,7 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/messages:
     post:
       operationId: sendMessage
-      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked]
+      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked, erased]
       tags:
       - messages
       summary: >-
@@ -369,7 +369,7 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/messages:batch:
     post:
       operationId: sendMessages
-      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked, seq_taken, seq_skipped, batch_failed]
+      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked, erased, seq_taken, seq_skipped, batch_failed]
       tags:
       - messages
       summary: Sends up to 1024 messages to one channel. An invalid message fails alone, unless the batch is atomic.
@@ -858,7 +858,7 @@ paths:
   /v1/messages:batch:
     post:
       operationId: sendToChannels
-      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked, seq_taken, seq_skipped, batch_failed]
+      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked, erased, seq_taken, seq_skipped, batch_failed]
       tags:
       - messages
       summary: Sends up to 1024 messages to any channels.
@@ -1208,6 +1208,96 @@ paths:
                 - from_uid: ann
                 more: false
                 next_cursor: null
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/marks:
+    get:
+      operationId: listMarks
+      x-stability: unstable
+      tags:
+      - users
+      summary: Returns a page of the marks that keep erased messages out of imports. An export takes them along.
+      description: >-
+        Marks have no names, but whoever has them can test a guessed name. This operation may change before version 1.0.
+      parameters:
+      - $ref: '#/components/parameters/cursor'
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: Up to 1,000 marks.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  marks:
+                    type: [string, 'null']
+                    description: The marks, as an opaque string. Null if the page is empty.
+                  more:
+                    type: boolean
+                  next_cursor:
+                    type: [string, 'null']
+                required: [marks, more, next_cursor]
+              example:
+                marks: null
+                more: false
+                next_cursor: null
+        default:
+          $ref: '#/components/responses/Error'
+    post:
+      operationId: addMarks
+      x-errors: [conflict]
+      x-stability: unstable
+      tags:
+      - users
+      summary: Adds a page of another cluster's marks. They delete nothing, and cannot be removed.
+      description: >-
+        Send all pages. The reply is 409 before an upgrade is finalized, or if the cluster has the marks of 64 clusters.
+        This operation may change before version 1.0.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                marks:
+                  type: string
+                  description: The string of one page.
+                dry_run:
+                  type: boolean
+                  description: Only check the string.
+              required: [marks]
+              additionalProperties: false
+            example:
+              marks: AA==
+      responses:
+        '200':
+          description: The cluster has the marks.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  changed:
+                    type: boolean
+                    description: Some of them were new. Absent in a dry run.
+                  dry_run:
+                    type: boolean
+              example:
+                changed: false
         default:
           $ref: '#/components/responses/Error'
   /v1/retention:
@@ -3393,6 +3483,7 @@ components:
       - seq_taken
       - seq_skipped
       - batch_failed
+      - erased
       - user_blocked
       - held
       - needs_quorum
@@ -3451,6 +3542,7 @@ components:
         seq_taken: '409: another message has this seq'
         seq_skipped: '409: this seq may have been used before'
         batch_failed: '422: another message of the batch failed'
+        erased: '403: an erasure covers messages of this sender, channel and time'
         user_blocked: '403: messages of this user are refused'
         held: '423: a legal hold covers this channel'
         needs_quorum: '412: a slot would lose its majority without this node'
@@ -3542,6 +3634,8 @@ components:
             it has another message or is skipped, this message and the later ones of its channel get 409. So do they
             if it is deleted, and `timestamp` is after that of every message that the channel has had.
             A message of a blocked user becomes a hole: its result is `is_deleted`, but no duplicate.
+            So does one that an erasure covers, with `is_erased`. But it makes no hole if the batch has only such
+            messages for a channel whose name was erased too. Send a `deleted_range` if a later message then gets 412.
         import_position:
           $ref: '#/components/schemas/ImportPosition'
         adjust_timestamp:
@@ -3781,6 +3875,11 @@ components:
                   type: boolean
                 is_deleted:
                   type: boolean
+                is_erased:
+                  type: boolean
+                  description: >-
+                    The imported message was left out, because an erasure covers it. `message_seq` is that of its hole,
+                    or 0 if it has none.
                 slot:
                   type: integer
                   format: int64

@@ -46,6 +46,7 @@
     X(SEQ_TAKEN, "seq_taken", STATE, "another message has this seq")                                                   \
     X(SEQ_SKIPPED, "seq_skipped", STATE, "this seq may have been used before")                                         \
     X(BATCH_FAILED, "batch_failed", STATE, "another message of the batch failed")                                      \
+    X(ERASED, "erased", STATE, "an erasure covers messages of this sender, channel and time")                          \
     X(USER_BLOCKED, "user_blocked", STATE, "messages of this user are refused")                                        \
     X(HELD, "held", STATE, "a legal hold covers this channel")                                                         \
     X(NEEDS_MAINTENANCE, "needs_quorum", STATE, "a slot would lose its majority without this node")                    \

@@ -87,6 +87,13 @@ static inline bool selection_has_times(const struct selection *selection)
     return selection->since_ms != 0 || selection->before_ms != 0;
 }
 
+/* Whether an erasure with this selection has marks (mark.h). One that names neither users nor channels is no one's
+ * erasure, and must not keep unrelated history from being imported. */
+static inline bool selection_leaves_marks(const struct selection *selection)
+{
+    return selection->from_uid.len > 0 || selection->channel_id.len > 0 || selection->channel_prefix.len > 0;
+}
+
 /* Checks the limits, the form of from_uid and token_prefix, and that nothing is withheld.
  * Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err selection_check(const struct selection *selection, struct why *why);

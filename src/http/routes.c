@@ -121,6 +121,9 @@ const struct route routes[] = {
      .takes = TAKES_JSON, .members = SELECTOR " forget_channels block dry_run erase salt " DELETE_ORIGIN},
     {"DELETE", "/v1/blocks/{from_uid}", "unblock_user", user_unblock_run, ROLE_DELETE, .offers = JSON},
     {"GET", "/v1/blocks", "blocks", blocks_run, ROLE_READ | ROLE_DELETE, .offers = JSON, .parameters = "limit cursor"},
+    {"GET", "/v1/marks", "marks", marks_run, ROLE_READ | ROLE_DELETE, .offers = JSON, .parameters = "cursor"},
+    {"POST", "/v1/marks", "add_marks", marks_add_run, ROLE_DELETE, .offers = JSON, .takes = TAKES_JSON,
+     .members = "marks dry_run"},
 
     {"PUT", "/v1/retention/{rule}", "set_rule", rule_put_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, .members = "channel_type channel_prefix all max_age max_messages max_bytes max_idle dry_run"},

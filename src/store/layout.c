@@ -398,6 +398,23 @@ void key_job_index(struct store_key *ret, uint32_t slot, uint8_t index)
     add_u8(ret, index);
 }
 
+void key_mark(struct store_key *ret, struct hash128 id)
+{
+    key_job_index(ret, /* slot */ 0, /* no index has this number */ 0);
+    add_be64(ret, id.high);
+    add_be64(ret, id.low);
+}
+
+bool key_mark_parse(struct bytes key, struct hash128 *ret_id)
+{
+    struct reader reader = reader_of(key);
+    if (reader_be16(&reader) != 0 || reader_u8(&reader) != USERS_JOB_INDEX || reader_u8(&reader) != 0)
+        return false;
+    ret_id->high = reader_be64(&reader);
+    ret_id->low = reader_be64(&reader);
+    return reader_is_done(&reader);
+}
+
 void key_job_entry(struct store_key *ret, uint32_t slot, uint8_t index, struct bytes name, uint64_t number,
                    uint64_t log_index)
 {

@@ -88,6 +88,9 @@ bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel 
 /* Keys of STORE_USERS. In a proof, `purged` is the log index up to which all nodes have purged the slot. */
 void key_proof(struct store_key *ret, uint32_t slot, uint8_t scope, uint64_t purged); /* scope: enum purge_scope */
 bool key_proof_parse(struct bytes key, uint8_t *ret_scope, uint64_t *ret_purged);
+/* Marks are in slot 0, between the user rows and the first index of jobs. */
+void key_mark(struct store_key *ret, struct hash128 id);
+bool key_mark_parse(struct bytes key, struct hash128 *ret_id);
 void key_delete_job(struct store_key *ret, uint32_t slot, uint64_t log_index);
 bool key_delete_job_parse(struct bytes key, uint64_t *ret_log_index);
 void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_uid, struct channel channel);

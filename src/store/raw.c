@@ -7,6 +7,7 @@
 
 #include "base/alloc.h"
 #include "store/internal.h"
+#include "store/jobs.h"
 
 /* The key of a slot value is: u8 kind, be16 slot, u8 enum store_slot_key. */
 enum { SLOT_VALUE_KEY_BYTES = 1 + 2 + 1 };
@@ -66,7 +67,7 @@ static enum err decode_delete_record(struct bytes key, struct bytes value, struc
     return err;
 }
 
-/* Decodes a proof, a delete job or a user row. The key tells which it is. */
+/* Decodes a proof, a delete job, a mark or a user row. The key tells which it is. */
 static enum err decode_users_family_row(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = slot_of_key(key);
@@ -79,6 +80,10 @@ static enum err decode_users_family_row(struct bytes key, struct bytes value, st
     if (key_delete_job_parse(key, &ret->log_index)) {
         ret->kind = STORE_USERS_JOB;
         return record_delete_job_decode(key, value, &ret->delete_job);
+    }
+    if (key_mark_parse(key, &(struct hash128){0})) {
+        ret->kind = STORE_USERS_MARK;
+        return record_mark_decode(key, value, &ret->mark);
     }
 
     ret->kind = STORE_USERS_CHANNEL;
@@ -183,6 +188,8 @@ static void make_key(const struct store_row *row, struct store_key *ret)
             key_proof(ret, row->slot, row->proof.scope, row->proof.purged);
         else if (row->kind == STORE_USERS_JOB)
             key_delete_job(ret, row->slot, row->log_index);
+        else if (row->kind == STORE_USERS_MARK)
+            key_mark(ret, row->mark.mark.id);
         else
             key_user_channel(ret, row->slot, row->from_uid, row->channel);
         break;
@@ -226,6 +233,8 @@ void store_row_encode(const struct store_row *row, struct buf *key, struct buf *
             record_proof_encode(value, encoded_key, &row->proof);
         else if (row->kind == STORE_USERS_JOB)
             record_delete_job_encode(value, encoded_key, &row->delete_job);
+        else if (row->kind == STORE_USERS_MARK)
+            record_mark_encode(value, encoded_key, &row->mark);
         else
             record_user_channel_encode(value, encoded_key, &row->user_channel);
         break;
@@ -292,9 +301,9 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
         key_delete_record(&raw->upper, range->slot, UINT64_MAX);
         key_just_after(&raw->upper);
     } else if (range->family == STORE_USERS) {
-        /* Proofs, delete jobs and user rows, but not the indexes of jobs, which follow them. */
+        /* Proofs, delete jobs, user rows and marks, but not the indexes of jobs, which follow them. */
         key_slot(&raw->lower, range->slot);
-        key_job_index(&raw->upper, range->slot, /* index */ 0); /* sorts before the first index of jobs */
+        key_job_index(&raw->upper, range->slot, JOB_INDEX_BLOCKING); /* the first index */
     } else {
         /* All rows of the slot. */
         key_slot(&raw->lower, range->slot);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Access to rows in their encoded form. Installs use it to copy a slot's applied state between nodes. It covers
- * messages, channels, deleted ranges, delete records, dedup rows, user rows, jobs, proofs, and the replicated slot
- * values. It does not cover the indexes of delete records and of jobs, which store_put_delete_record and
+ * messages, channels, deleted ranges, delete records, dedup rows, user rows, jobs, proofs, marks, and the replicated
+ * slot values. It does not cover the indexes of delete records and of jobs, which store_put_delete_record and
  * store_put_delete_job write. Reads verify the checksum of each row. Validate a row with store_row_decode before
  * writing it.
  * Thread: as store.h. */
@@ -26,10 +26,11 @@ static const enum store_slot_key store_replicated_keys[] = {STORE_SLOT_FLOOR,
                                                             STORE_SLOT_PURGED_EVERYWHERE,
                                                             STORE_SLOT_ERASED_EVERYWHERE,
                                                             STORE_SLOT_SENDERS_DROPPED,
-                                                            STORE_SLOT_LIMITS_REMOVED};
+                                                            STORE_SLOT_LIMITS_REMOVED,
+                                                            STORE_SLOT_MARKS_INDEX};
 bool store_is_replicated_key(uint64_t key);
 
-enum store_users_row { STORE_USERS_CHANNEL, STORE_USERS_JOB, STORE_USERS_PROOF };
+enum store_users_row { STORE_USERS_CHANNEL, STORE_USERS_JOB, STORE_USERS_PROOF, STORE_USERS_MARK };
 
 /* A decoded row. Its struct bytes members refer to the encoded key and value. */
 struct store_row {
@@ -56,6 +57,7 @@ struct store_row {
         struct row_user_channel user_channel;
         struct row_delete_job delete_job;
         struct row_proof proof;
+        struct row_mark mark;
         struct bytes small; /* STORE_SLOTS */
     };
 };

@@ -55,6 +55,8 @@ void record_user_channel_encode(struct buf *value, struct bytes key, const struc
 MUST_USE enum err record_user_channel_decode(struct bytes key, struct bytes value, struct row_user_channel *ret);
 void record_proof_encode(struct buf *value, struct bytes key, const struct row_proof *row);
 MUST_USE enum err record_proof_decode(struct bytes key, struct bytes value, struct row_proof *ret);
+void record_mark_encode(struct buf *value, struct bytes key, const struct row_mark *row);
+MUST_USE enum err record_mark_decode(struct bytes key, struct bytes value, struct row_mark *ret);
 void record_delete_job_encode(struct buf *value, struct bytes key, const struct row_delete_job *row);
 MUST_USE enum err record_delete_job_decode(struct bytes key, struct bytes value, struct row_delete_job *ret);
 

@@ -10,6 +10,7 @@
 #include "base/consumer.h"
 #include "base/delete_origin.h"
 #include "base/hash.h"
+#include "base/mark.h"
 #include "base/message.h"
 #include "base/node_set.h"
 #include "base/ranges.h"
@@ -35,7 +36,8 @@ enum command_kind {
     COMMAND_DROP_TTLS = 13,    /* removes rows of deleted messages from the index of ttls */
     COMMAND_PROOF = 14,        /* records how far all replicas have applied and purged */
     COMMAND_DROP_SENDERS = 15, /* marks, and later removes, the rows of users who have no message left in a channel */
-    COMMAND_KIND_LAST = COMMAND_DROP_SENDERS
+    COMMAND_MARKS = 16,        /* level 2: adds the marks of another cluster's erasures; only in slot 0 */
+    COMMAND_KIND_LAST = COMMAND_MARKS
 };
 
 enum command_flag {
@@ -47,7 +49,9 @@ enum command_flag {
     COMMAND_ORDERED = 32, /* SET_RETENTION, level 2: never replaces limits that were set after `read_index` */
     /* DELETE_JOB, level 2: the END of a job that forgets nothing keeps the user rows of channels that are named after
      * their user. An erasure finds these channels through them. */
-    COMMAND_KEEPS_NAMED = 64
+    COMMAND_KEEPS_NAMED = 64,
+    /* Level 2. The BEGIN of a job: it leaves marks. APPEND: no mark has covered its messages. Both have `marks_index`. */
+    COMMAND_MARKED = 128
 };
 
 /* The consumers that one limited token may have. A consumer outlasts its token, so one token must not use up
@@ -94,12 +98,20 @@ struct command_original {
      * COMMAND_ATOMIC. */
     struct import_position import_position;
     bool may_be_raised; /* a timestamp before that of the channel's last message is raised to it, and not refused */
+    bool
+        is_erased; /* level 2: the hole stands for an erased message. It is a duplicate if its seq is used or skipped */
 };
 
 /* Whether a message has an original seq or an import position. A timestamp alone does not count. */
 static inline bool command_original_is_import(const struct command_original *original)
 {
     return original->seq != 0 || original->import_position.count != 0;
+}
+
+/* Whether a message is from the past, so that an earlier erasure may cover it. */
+static inline bool command_original_may_be_erased(const struct command_original *original)
+{
+    return original->end_seq == 0 && (original->timestamp_ms != 0 || command_original_is_import(original));
 }
 
 /* A part of an append has the messages of one channel, in order. */
@@ -118,6 +130,7 @@ struct command_part {
 struct command_append {
     const struct command_part *parts; /* all of one slot, 1 to ENTRY_MESSAGES_MAX messages in total */
     uint32_t parts_count;
+    uint64_t marks_index; /* with COMMAND_MARKED: the log index of slot 0 at which the marks were read */
 };
 
 /* The state of a channel when retention planned a delete. The delete applies only if that state still holds. */
@@ -185,6 +198,7 @@ struct command_delete_job {
     uint64_t began_ms;                      /* BEGIN: when the job began in slot 0; 0: the time of this command */
     uint64_t deletes, messages, last_index; /* END, END_HELD: as in struct row_delete_job */
     uint64_t held_messages;                 /* END_HELD: likewise */
+    uint64_t marks_index; /* with COMMAND_MARKED, outside slot 0: a log index by which slot 0 had the job */
 };
 
 enum { FORGET_USERS_MAX = 1000 };
@@ -292,6 +306,7 @@ struct command {
         struct command_drop_senders drop_senders;
         struct command_delete_job delete_job;
         struct command_proof proof;
+        struct marks marks;
     };
 };
 

@@ -44,6 +44,7 @@ struct import_item {
     uint64_t time_ms; /* 0: none */
     bool is_hole;
     bool may_be_retimed, is_retimed; /* whether the line may get another time than its own, and has got one here */
+    bool keeps_own_time;             /* it is retimed, but sent with its own time, which the server raises */
     bool is_sender_blocked;          /* set only in a dry run */
     bool is_settled;                 /* the line's outcome has been counted */
 };
@@ -75,7 +76,9 @@ struct import_target {
     bool is_stopped_by_stray; /* the lines after stray_line could not wait longer; no more are sent */
 
     /* Used only by the worker's thread: */
-    uint64_t failed_line; /* the failed line that has stopped the channel; 0: none */
+    uint64_t failed_line;     /* the failed line that has stopped the channel; 0: none */
+    bool has_filled_seqs;     /* a hole for erased_seqs was sent after the current request */
+    struct range erased_seqs; /* of the last erased lines, if the server has made no hole for them; start 0: none */
     /* Owned; of the server's messages, to compare lines with (add_stored_fingerprint). NULL: not fetched. */
     struct map *stored_fingerprints;
     /* The end of the channel on the server: its last seq, last timestamp and import position. It is fetched before
@@ -112,7 +115,7 @@ struct deferred_settings {
  * - STORED: a new message.
  * - HOLE_OR_SETTING_STORED: a new line that is not a message.
  * - DUPLICATE: the server already had the line.
- * - RETIMED to BLOCKED: the array `notes` in import_results.c explains them.
+ * - RETIMED to ERASED: the array `notes` in import_results.c explains them.
  * A RETIMED line is also counted as STORED, and a PAYLOAD_DIFFERS line as DUPLICATE. */
 enum outcome {
     STORED,
@@ -123,6 +126,7 @@ enum outcome {
     PAYLOAD_DIFFERS,
     DELETED,
     BLOCKED,
+    ERASED,
     OUTCOMES
 };
 
@@ -235,6 +239,8 @@ void import_settle_new(struct import_worker *worker, struct import_item *item, b
                        uint64_t stored_ms);
 /* In a dry run, predicts and counts the outcome of a line whose form the server has accepted. */
 void import_predict(struct import_worker *worker, struct import_item *item);
+/* In a dry run, notes that an erased line would use up its seq. Returns false as import_fetch_server_end does. */
+bool import_predict_erased(struct import_worker *worker, struct import_item *item);
 
 /* ---- import_worker.c ----------------------------------------------------------------------- */
 

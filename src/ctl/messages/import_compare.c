@@ -290,3 +290,12 @@ void import_predict(struct import_worker *worker, struct import_item *item)
     else
         import_settle_skipped(worker, item);
 }
+
+bool import_predict_erased(struct import_worker *worker, struct import_item *item)
+{
+    struct import_target *target = item->target;
+    if (!target->server_end.is_fetched && !import_fetch_server_end(worker, item))
+        return false;
+    target->server_end.last_seq = MAX(target->server_end.last_seq, item->seqs.end);
+    return true;
+}

@@ -101,7 +101,7 @@ static bool is_omitted_from_request(const struct import *import, const struct im
     if (words_has("client_msg_no", member->key))
         return member->kind == JVALUE_STRING && member->string.len == 0;
     if (words_has("timestamp", member->key))
-        return item->is_retimed || member->kind == JVALUE_NULL;
+        return (item->is_retimed && !item->keeps_own_time) || member->kind == JVALUE_NULL;
     if (words_has("import_position", member->key))
         return !import_has_seq(item);
     if (words_has("channel_type channel_id", member->key))
@@ -187,7 +187,7 @@ static bool add_to_batch(struct import *import, struct import_item item, struct 
 
     /* The text of a retimed item has no timestamp, so add it now. If no line of the channel has had a timestamp,
      * time_ms is 0, and the server chooses the time. */
-    if (item.is_retimed && item.time_ms != 0)
+    if (item.is_retimed && !item.keeps_own_time && item.time_ms != 0)
         jwrite_member_u64(&batch->text, "timestamp", item.time_ms);
     buf_append_string(&batch->text, "}\n");
     item.text.end = batch->text.len;
@@ -294,6 +294,9 @@ static void set_import_position(const struct import *import, const struct jvalue
     bool goes_back_in_time = item->time_ms != 0 && item->time_ms < channel_position->time_ms;
     item->may_be_retimed = needs_time || import->ctl->flags.adjusts_times;
     item->is_retimed = needs_time || (goes_back_in_time && item->may_be_retimed);
+
+    /* The server needs the time at which a message was written, to tell whether an erasure covers it. */
+    item->keeps_own_time = has_time && !import_has_seq(item) && !item->is_hole;
     if (item->is_retimed)
         item->time_ms = channel_position->time_ms;
 }
@@ -531,7 +534,7 @@ static bool process_line(struct import *import, struct bytes text)
 
     if (is_setting(line, "hold"))
         return apply_protection(import, text, /* target */ NULL);
-    if (is_setting(line, "block") || is_setting(line, "rule")) {
+    if (is_setting(line, "block") || is_setting(line, "rule") || is_setting(line, "erasures")) {
         defer_setting(import, text, /* target */ NULL);
         return true;
     }

@@ -15,6 +15,7 @@ static const char *const notes[OUTCOMES] = {
     [PAYLOAD_DIFFERS] = "left unchanged, although the stored text differs",
     [DELETED] = "not stored: deleted here before, or not later than an earlier import",
     [BLOCKED] = "not stored: the sender is blocked",
+    [ERASED] = "left out: covered by an erasure",
 };
 
 void import_stop(struct import *import, int code)
@@ -88,9 +89,10 @@ static int write_totals_json(const struct import *import, uint64_t elapsed_ms)
     jtree_append_take(
         &out, JTREE_OBJECT({"stored", jtree_u64(counts[STORED])},
                            {"holes_and_settings", jtree_u64(counts[HOLE_OR_SETTING_STORED])},
-                           {"duplicates", jtree_u64(counts[DUPLICATE])}, {"deleted", jtree_u64(counts[DELETED])},
-                           {"blocked", jtree_u64(counts[BLOCKED])}, {"failed", jtree_u64(counts[FAILED])},
-                           {"other_time", jtree_u64(counts[RETIMED])},
+                           {"duplicates", jtree_u64(counts[DUPLICATE])},
+                           {"deleted", jtree_u64(counts[DELETED] + counts[ERASED])},
+                           {"blocked", jtree_u64(counts[BLOCKED])}, {"erased", jtree_u64(counts[ERASED])},
+                           {"failed", jtree_u64(counts[FAILED])}, {"other_time", jtree_u64(counts[RETIMED])},
                            {"other_text", jtree_u64(counts[PAYLOAD_DIFFERS])}, {"elapsed_ms", jtree_u64(elapsed_ms)}));
 
     int code = ctl_write_json(import->ctl, buf_bytes(&out), /* list */ NULL);

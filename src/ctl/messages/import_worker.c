@@ -87,9 +87,63 @@ static struct bytes pop_line(struct bytes *rest)
     return ret;
 }
 
+/* Counts a line that an erasure covers. A line with a seq normally becomes a hole. But the server does not create a
+ * channel with an erased name for that, so the hole has to wait for a line that needs it (fill_erased_seqs). */
+static void settle_erased(struct import_worker *worker, struct import_item *item, const struct jvalue *result)
+{
+    struct range *erased = &item->target->erased_seqs;
+    if (import_has_seq(item) && client_json_u64(result, "message_seq", 0) == 0) {
+        bool continues = erased->start != 0 && erased->end + 1 == item->seqs.start;
+        *erased = (struct range){continues ? erased->start : item->seqs.start, item->seqs.end};
+    }
+    import_settle(worker, item, ERASED);
+}
+
+/* Handles a line whose seq is not the next one. If only erased lines are missing, stores a hole for them. Returns whether
+ * the line should be sent again. */
+static bool fill_erased_seqs(struct import_worker *worker, const struct import_item *item, const struct jvalue *result)
+{
+    struct import_target *target = item->target;
+    if (target->has_filled_seqs) /* for an earlier line of the same request */
+        return true;
+    uint64_t first = client_json_u64(result, "last_seq", 0) + 1;
+    if (first < target->erased_seqs.start || first > target->erased_seqs.end)
+        return false;
+
+    struct buf path = BUF_INIT, line = BUF_INIT;
+    ctl_channel_path(&target->channel, "/messages:batch", &path);
+    buf_printf(&line, "{\"deleted_range\":{\"start_seq\":%" PRIu64 ",\"end_seq\":%" PRIu64 "}}\n", first,
+               target->erased_seqs.end);
+    const struct client_request request = {.method = CLIENT_POST,
+                                           .path = buf_string(&path),
+                                           .content_type = "application/x-ndjson",
+                                           .body = buf_bytes(&line),
+                                           .may_repeat = true};
+
+    /* If this fails, the line gets the same error again, which counts as an attempt without progress. */
+    struct client_reply reply;
+    struct why why = {0};
+    client_reply_init(&reply);
+    bool has_reply = client_call(worker->client, &request, &reply, &why) == OK;
+    buf_clear(&worker->problem);
+    buf_printf(&worker->problem, "cannot skip the seqs of erased lines: %s",
+               has_reply ? buf_string(&reply.body) : why.text);
+    client_reply_done(&reply);
+    buf_done(&line);
+    buf_done(&path);
+    target->has_filled_seqs = true;
+    return true;
+}
+
 /* Counts the outcome of a line that the server has accepted. `result` is the server's JSON for that line. */
 static void settle_accepted(struct import_worker *worker, struct import_item *item, const struct jvalue *result)
 {
+    if (client_json_bool(result, "is_erased", false)) {
+        if (import_is_dry_run(worker->import) && !import_predict_erased(worker, item))
+            return;
+        settle_erased(worker, item, result);
+        return;
+    }
     if (import_is_dry_run(worker->import)) {
         import_predict(worker, item);
         return;
@@ -140,7 +194,8 @@ static void handle_result_line(struct import_worker *worker, struct import_item 
 
     /* The error code "batch_failed" means that the server has refused this line only because of another one. It is sent
      * again. */
-    if (words_has("batch_failed", client_json_text_of(jvalue_find(result, "code"))))
+    struct bytes code = client_json_text_of(jvalue_find(result, "code"));
+    if (words_has("batch_failed", code) || (words_has("seq_mismatch", code) && fill_erased_seqs(worker, item, result)))
         return;
     fail_item(worker, item, status, result_text);
 }
@@ -219,6 +274,7 @@ static bool build_request(struct import_worker *worker, struct import_batch *bat
         if (item->is_settled || worker->sent_count == worker->max_items_per_request)
             continue;
         worker->sent[worker->sent_count++] = item;
+        item->target->has_filled_seqs = false;
         buf_append(&worker->body, batch->text.data + item->text.start, item->text.end - item->text.start);
     }
     return worker->sent_count > 0;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements settings.h: exports and imports channel limits, retention rules, legal holds and blocked users.
+/* Implements settings.h: exports and imports channel limits, retention rules, legal holds, blocked users and the marks
+ * of erasures.
  *
  * An import never replaces a setting that the cluster has. The functions of the import put the reason for a failure
  * into setting->problem. */
@@ -87,13 +88,15 @@ int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const 
     return code;
 }
 
-/* Steps through the pages of the list of blocked users. Sets path to that of the page after *page, or of the first
+static const char blocks_path[] = "/v1/blocks?limit=1000", marks_path[] = "/v1/marks";
+
+/* Steps through the pages of the list at first_path. Sets path to that of the page after *page, or of the first
  * page if *page is NULL. Frees *page, and sets it to NULL. Returns false after the last page. */
-static bool free_page_and_find_next(json_t **page, struct buf *path)
+static bool free_page_and_find_next(const char *first_path, json_t **page, struct buf *path)
 {
     bool has_next = *page == NULL || jtree_get_bool(*page, "more", false);
     buf_clear(path);
-    buf_append_string(path, "/v1/blocks?limit=1000");
+    buf_append_string(path, first_path);
     if (*page != NULL)
         client_url_append_query(path, "cursor", jtree_get_text(*page, "next_cursor", ""));
     json_decref(*page);
@@ -119,13 +122,34 @@ int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied)
     return code;
 }
 
+/* Appends a line for each page of marks. */
+static int export_marks(struct ctl *ctl, struct buf *out)
+{
+    struct buf path = BUF_INIT;
+    json_t *page = NULL;
+    int code = CTL_OK;
+    while (code == CTL_OK && free_page_and_find_next(marks_path, &page, &path)) {
+        int status = ctl_get_quietly(ctl, buf_string(&path), &page);
+        if (status == 404 && strcmp(buf_string(&path), marks_path) == 0) /* a node of 0.1.0, which has no marks */
+            break;
+        if (status != 200)
+            code = ctl_get(ctl, buf_string(&path), &page); /* prints the error */
+        if (json_is_string(json_object_get(page, "marks")))
+            append_line_take(
+                out, JTREE_OBJECT({"erasures", JTREE_OBJECT({"marks", json_incref(json_object_get(page, "marks"))})}));
+    }
+    json_decref(page);
+    buf_done(&path);
+    return code;
+}
+
 int ctl_export_settings(struct ctl *ctl, struct buf *out)
 {
     struct buf path = BUF_INIT;
     json_t *page = NULL, *rules = NULL;
-    int code = CTL_OK;
+    int code = export_marks(ctl, out);
 
-    while (code == CTL_OK && free_page_and_find_next(&page, &path)) {
+    while (code == CTL_OK && free_page_and_find_next(blocks_path, &page, &path)) {
         code = ctl_get(ctl, buf_string(&path), &page);
         JTREE_EACH (item, json_object_get(page, "blocks"))
             append_line_take(out, JTREE_OBJECT({"block", json_deep_copy(item)}));
@@ -361,7 +385,7 @@ static int fetch_blocked_users(struct ctl_setting *setting)
     json_t *page = NULL;
     int code = CTL_OK;
 
-    while (code == CTL_OK && free_page_and_find_next(&page, &path)) {
+    while (code == CTL_OK && free_page_and_find_next(blocks_path, &page, &path)) {
         code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &page);
         JTREE_EACH (item, json_object_get(page, "blocks"))
             map_put(blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), /* not NULL */ setting->client);
@@ -408,6 +432,19 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
     return code;
 }
 
+/* Adds the marks of another cluster's erasures, also if other lines have failed: without them, the next import could
+ * bring erased messages back. */
+static int import_marks(struct ctl_setting *setting, const json_t *erasures)
+{
+    json_t *reply = NULL, *body = copy_non_null_members(erasures, /* prefix */ "");
+    json_object_set_new(body, "dry_run", json_boolean(setting->is_dry_run));
+    int code = send_request(setting, CLIENT_POST, marks_path, body, &reply);
+    setting->already_exists = !jtree_get_bool(reply, "changed", true);
+    json_decref(body);
+    json_decref(reply);
+    return code;
+}
+
 int ctl_import_setting(struct ctl_setting *setting)
 {
     const json_t *line = setting->line;
@@ -439,5 +476,7 @@ int ctl_import_setting(struct ctl_setting *setting)
         return import_rule(setting, json_object_get(line, "rule"));
     if (json_object_get(line, "hold") != NULL)
         return import_hold(setting, json_object_get(line, "hold"));
+    if (json_object_get(line, "erasures") != NULL)
+        return import_marks(setting, json_object_get(line, "erasures"));
     return import_block(setting, json_object_get(line, "block"));
 }

@@ -12,7 +12,8 @@
  * limits are fetched. Prints errors. Thread: main. */
 int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const json_t *listed, struct buf *out);
 
-/* Appends a line to `out` for each blocked user and each retention rule. Prints errors. Thread: main. */
+/* Appends a line to `out` for each page of marks, each blocked user and each retention rule. Prints errors.
+ * Thread: main. */
 int ctl_export_settings(struct ctl *ctl, struct buf *out);
 /* Appends the legal holds, and prints errors. Reading them needs the role admin. Without that role, the function sets
  * *ret_is_denied and succeeds. */

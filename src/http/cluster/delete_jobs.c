@@ -19,6 +19,7 @@
 #include "http/request/reply.h"
 #include "http/request/slot_commands.h"
 #include "sys/clock.h"
+#include "wire/level.h"
 
 enum { SHOWN_SLOTS_MAX = 64, FIRST_PAUSE_MS = 50, LONGEST_PAUSE_MS = 500 };
 
@@ -78,6 +79,7 @@ static void on_begun_in_slot_0(struct request *req)
 
     /* The other slots get the start time from slot 0, so that all parts of the job have the same one. */
     beginning->command.delete_job.began_ms = req->call.result->job.began_ms;
+    beginning->command.delete_job.marks_index = req->call.result->log_index;
     node_call_free_result(&req->call);
     slot_commands_send(req, &beginning->command, /* first_slot */ 1, on_begun_everywhere);
 }
@@ -117,6 +119,11 @@ void delete_jobs_begin(struct request *req, const struct command *command, bool 
                                     .next = next,
                                     .caller_state = req->state};
     req->state = beginning;
+
+    const struct command_delete_job *job = &command->delete_job;
+    if (job->erases && selection_leaves_marks(&job->selection) &&
+        node_level_is_reached(http_node(req->http), WIRE_LEVEL_2))
+        beginning->command.flags |= COMMAND_MARKED;
 
     if (may_be_retry)
         job_parts_read(req, begin_unless_in_all_slots);

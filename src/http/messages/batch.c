@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "http/messages/erased.h"
 #include "http/messages/etag.h"
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
@@ -46,6 +47,7 @@ struct slot_group {
 };
 
 struct batch_request {
+    struct erased_check erased; /* must be the first member */
     bool messages_name_channel, is_atomic, is_dry_run;
     struct etag if_match; /* allowed only for an atomic batch, which has a single part */
     struct message_input *items;
@@ -170,6 +172,12 @@ static uint32_t find_table_index(const struct batch_request *batch, struct chann
     return table_index;
 }
 
+/* Whether the item goes to its slot. An erased message does so only as a hole. */
+static bool is_sent(const struct message_input *item)
+{
+    return item->err == OK && (item->erased == MSG_NOT_ERASED || item->original.is_erased);
+}
+
 /* Returns the index of the slot's group, and adds the group if the slot has none yet. */
 static uint32_t find_or_add_group(struct batch_request *batch, uint16_t *groups_by_slot, uint32_t slot)
 {
@@ -230,7 +238,7 @@ static void group_items(struct request *req, struct batch_request *batch)
 
     /* Find the part of each message. After that, the size of each part is known. */
     for (uint32_t i = 0; i < batch->items_count; i++)
-        if (batch->items[i].err == OK)
+        if (is_sent(&batch->items[i]))
             assign_part(batch, &batch->items[i], groups_by_slot);
 
     /* A command has the messages of its first part, then those of its second part, and so on. Compute where each part
@@ -246,7 +254,7 @@ static void group_items(struct request *req, struct batch_request *batch)
     /* Copy each message into its part, and note where its result will be. */
     for (uint32_t i = 0; i < batch->items_count; i++) {
         struct message_input *item = &batch->items[i];
-        if (item->err != OK)
+        if (!is_sent(item))
             continue;
         struct part *part = &batch->parts[item->part];
         item->index = part->first_index + part->filled_count;
@@ -292,6 +300,7 @@ static struct blob *encode_group(struct request *req, const struct batch_request
     struct command command = {.kind = COMMAND_APPEND,
                               .flags = batch->is_atomic ? COMMAND_ATOMIC : 0,
                               .append = {.parts = parts, .parts_count = group->parts_count}};
+    erased_check_stamp(&batch->erased, &command);
     return command_encode(&command);
 }
 
@@ -305,7 +314,7 @@ static enum err outcome_of(const struct batch_request *batch, const struct messa
                            const struct msg_append_result **ret_result, const struct why **ret_why)
 {
     /* The message was never sent. */
-    if (item->err != OK || batch->is_dry_run) {
+    if (!is_sent(item) || batch->is_dry_run) {
         *ret_why = item->why;
         return item->err;
     }
@@ -342,7 +351,13 @@ static bool batch_write_result(struct request *req, const struct batch_request *
     }
 
     buf_put_u8(&req->out, '{');
-    if (err == OK && result == NULL) { /* a dry run */
+    if (err == OK && item->erased != MSG_NOT_ERASED) {
+        const struct msg_append_result left_out = {
+            .seq = result == NULL ? 0 : result->seq, .timestamp_ms = item->original.timestamp_ms, .deleted = true};
+        jwrite_member_u64(&req->out, "status", 200);
+        message_input_write_result(&req->out, item, batch->messages_name_channel, &left_out);
+        jwrite_member_bool(&req->out, "is_erased", true);
+    } else if (err == OK && result == NULL) { /* a dry run */
         jwrite_member_u64(&req->out, "status", 200);
         jwrite_member_u64(&req->out, "message_seq", 0);
     } else if (err == OK) {
@@ -656,8 +671,31 @@ static void send_commands(struct request *req, struct batch_request *batch)
     request_wait_calls(req, calls, batch->groups_count, reply_after_commands);
 }
 
-/* Handles a request with a batch: parses and checks all messages, groups them by slot, and sends a command to each
- * slot. A dry run replies after the checks. Unless messages_name_channel, all go to the channel in the path. */
+/* Groups the messages by slot, and sends a command to each slot. A dry run replies after the checks. */
+static void group_and_send(struct request *req)
+{
+    struct batch_request *batch = req->state;
+    if (batch->is_atomic && !check_atomic_or_reply(req, batch))
+        return;
+    erased_check_make_holes(&batch->erased);
+    group_items(req, batch);
+
+    /* In a real run the slots check the timestamps. A dry run sends them nothing, so it checks here. */
+    if (batch->is_dry_run) {
+        fail_bad_timestamps(req, batch);
+        if (batch->is_atomic && refuse_if_any_failed(req, batch))
+            return;
+    }
+
+    if (!check_command_sizes_or_reply(req, batch))
+        return;
+    if (batch->is_dry_run || batch->groups_count == 0)
+        reply_results(req, batch); /* without groups, the batch has no message to send */
+    else
+        send_commands(req, batch);
+}
+
+/* Handles a request with a batch: parses and checks all messages, and finds the erased ones. Unless messages_name_channel, all go to the channel in the path. */
 static void start_batch(struct request *req, bool messages_name_channel)
 {
     struct why why = {.err = OK};
@@ -683,27 +721,12 @@ static void start_batch(struct request *req, bool messages_name_channel)
     req->state = batch;
     batch->is_atomic = is_atomic;
     batch->is_dry_run = is_dry_run;
-    if (is_atomic && !check_atomic_or_reply(req, batch))
-        return;
 
     /* A dry run stores nothing, so it cannot skip a message. */
     if (!is_dry_run)
         fail_imports_after_invalid(req, batch);
-    group_items(req, batch);
-
-    /* In a real run the slots check the timestamps. A dry run sends them nothing, so it checks here. */
-    if (is_dry_run) {
-        fail_bad_timestamps(req, batch);
-        if (is_atomic && refuse_if_any_failed(req, batch))
-            return;
-    }
-
-    if (!check_command_sizes_or_reply(req, batch))
-        return;
-    if (is_dry_run || batch->groups_count == 0)
-        reply_results(req, batch); /* without groups, the batch has no valid message to send */
-    else
-        send_commands(req, batch);
+    batch->erased = (struct erased_check){.items = batch->items, .count = batch->items_count, .next = group_and_send};
+    erased_check_start(req, &batch->erased);
 }
 
 /* Handles POST .../messages:batch, for the channel in the path. */

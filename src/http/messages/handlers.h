@@ -29,6 +29,8 @@ request_handler channel_run, channels_run;
 request_handler selector_count_run, selector_delete_run, selector_export_run;
 /* blocks.c */
 request_handler blocks_run, user_unblock_run;
+/* marks.c */
+request_handler marks_run, marks_add_run;
 /* consumers.c */
 request_handler consumers_run, consumer_get_run, consumer_put_run, consumer_delete_run;
 

@@ -14,6 +14,7 @@ struct message_input {
     struct channel channel;
     struct message_body message;
     struct command_original original;
+    uint8_t erased; /* enum msg_erased; erased.c sets it */
     bool has_expected_last_seq;
     uint64_t expected_last_seq;
     /* part and index are for batches (batch.c): the index of the message's struct part, and the index of the message

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/utf8.h"
+#include "http/messages/erased.h"
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
 #include "text/jwrite.h"
@@ -13,6 +14,7 @@
 #include "text/words.h"
 
 struct send {
+    struct erased_check erased; /* must be the first member */
     struct message_input item;
     struct etag if_match;
 };
@@ -135,6 +137,8 @@ static enum err read_idempotency_key(const struct request *req, struct bytes *cl
 static enum err start_append(struct request *req, struct send *send, struct why *why)
 {
     struct message_input *item = &send->item;
+    if (item->erased != MSG_NOT_ERASED)
+        return ERR_ERASED;
 
     struct command_part part = {.channel = item->channel,
                                 .has_expected_last_seq = item->has_expected_last_seq,
@@ -147,9 +151,18 @@ static enum err start_append(struct request *req, struct send *send, struct why 
         return err;
 
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
+    erased_check_stamp(&send->erased, &command);
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, reply_after_append);
     return OK;
+}
+
+static void append_or_reply(struct request *req)
+{
+    struct why why = {.err = OK};
+    enum err err = start_append(req, req->state, &why);
+    if (err != OK)
+        reply_problem(req, err, &why);
 }
 
 /* Handles a send: parses the message and its headers, and submits the command. reply_after_append replies. */
@@ -162,8 +175,13 @@ void send_run(struct request *req)
         err = read_idempotency_key(req, &send->item.message.client_msg_no, &why);
     if (err == OK)
         err = etag_parse_if_match(req, &send->if_match, &why);
-    if (err == OK)
-        err = start_append(req, send, &why);
-    if (err != OK)
+    if (err != OK) {
         reply_problem(req, err, &why);
+        return;
+    }
+
+    send->erased.items = &send->item;
+    send->erased.count = 1;
+    send->erased.next = append_or_reply;
+    erased_check_start(req, &send->erased);
 }

@@ -30,6 +30,7 @@ int reply_status_of(enum err err)
         return 401;
     case ERR_FORBIDDEN:
     case ERR_USER_BLOCKED:
+    case ERR_ERASED:
         return 403;
     case ERR_NO_ROUTE:
     case ERR_NOT_FOUND:

@@ -23,6 +23,7 @@ static const struct channel *channel_to_remove_from(const struct command *comman
     case COMMAND_DEDUP_GENERATION:
     case COMMAND_RAISE_FLOOR:
     case COMMAND_CHECK:
+    case COMMAND_MARKS:
     case COMMAND_MEMBERS:
     case COMMAND_CONSUMER:
     case COMMAND_DROP_TTLS:

@@ -60,8 +60,7 @@ MUST_USE enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why 
 /* Applies DELETE_JOB. */
 MUST_USE enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that job_apply would read. */
-MUST_USE enum err job_check(struct msg *reader, uint32_t slot, const struct command_delete_job *command,
-                            struct why *why);
+MUST_USE enum err job_check(struct msg *reader, uint32_t slot, const struct command *whole, struct why *why);
 
 /* Returns the log index up to which the counts in the row of a running job include the job's deletes. Later deletes
  * must be counted from the delete log. The arguments are the fields of that row. */

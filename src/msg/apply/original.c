@@ -217,6 +217,11 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     if (seq == 0)
         return OK;
 
+    if (original->is_erased && seq <= (head->last_seq == 0 ? seq_base : head->last_seq)) {
+        ret->result = (struct msg_append_result){.seq = seq, .duplicate = true};
+        return OK;
+    }
+
     /* Refuse a seq that the channel has skipped:
      * - A new channel (last_seq 0) skips all seqs up to seq_base.
      * - An existing channel lists its skipped seqs in row.skipped. It treats them as deleted, so they conflict only

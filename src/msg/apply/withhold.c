@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keeps erased text from returning to the disk through the Raft log. A command that appends messages is written to
  * the log before it is applied, so even the text of a refused message would reach the disk. The leader therefore
- * first takes a message's payload out of the command (*withholds* it) in two cases:
+ * first takes a message's payload out of the command (*withholds* it) in three cases:
  * - The sender is blocked, whatever else is wrong with the request.
  * - An import will skip the message, for example because it was deleted here (original_must_be_withheld).
+ * - An erasure has overtaken the import, which will be refused as a whole (marks.c).
  *
  * The message stays in the command, with a short number as a *stand-in* for its payload, and gets its result when the
  * command is applied, like any other. By then the reason may be gone, for example because the block was lifted.
@@ -13,6 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "msg/apply/marks.h"
 #include "msg/apply/state.h"
 
 struct withholding {
@@ -22,6 +24,7 @@ struct withholding {
     struct arena *arena;
     struct map *stand_ins; /* owned; maps a payload to its stand-in. NULL until the first payload is withheld */
     uint32_t stand_ins_count;
+    bool is_overtaken;
 };
 
 /* Returns the stand-in for a payload: a number, as text. Equal payloads of a command get the same number, so the
@@ -95,8 +98,8 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         const struct command_original *original = original_of(part, m);
         struct original_found found = {0};
         bool is_hole = original->end_seq != 0;
-        bool is_skipped = false;
-        if (has_head && !is_hole) {
+        bool is_skipped = state->is_overtaken && !is_hole;
+        if (has_head && !is_hole && !is_skipped) {
             enum err err = original_look_up(state->reader, head, seq_base, &part->messages[m], original, &found, NULL);
             is_skipped = err == OK && original_must_be_withheld(&state->slot, head, seq_base, original, &found);
         }
@@ -128,6 +131,7 @@ bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot,
     struct withholding state = {.blocks = blocks, .slot = slot_for_reading(slot), .arena = arena};
     if (reader != NULL && slot_read_state(reader->store, reader->snapshot, slot, &state.slot.state, NULL) == OK)
         state.reader = reader;
+    state.is_overtaken = state.reader != NULL && marks_were_read_too_early(&state.slot.state, append);
 
     /* The decoded command is read-only, so change a copy of its parts. */
     struct command_part *parts = arena_alloc(arena, append->parts_count * sizeof(*parts));

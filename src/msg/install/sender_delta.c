@@ -444,6 +444,8 @@ static bool receiver_needs(const struct msg_install_sender *sender, const struct
         return row->proof.log_index > sender->base;
     if (row->kind == STORE_USERS_JOB)
         return row->delete_job.changed_index > sender->base;
+    if (row->kind == STORE_USERS_MARK)
+        return row->mark.log_index > sender->base;
 
     /* This is a user row. User rows can be removed when a delete job ends, and by the command DROP_SENDERS. If either
      * has happened after the base, the delta cannot say which rows are gone, because that would keep the users' names.

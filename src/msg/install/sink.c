@@ -105,6 +105,7 @@ static enum err tally_slot_value(struct msg_sink *sink, const struct store_row *
     case STORE_SLOT_FORGOTTEN:
     case STORE_SLOT_SENDERS_DROPPED:
     case STORE_SLOT_LIMITS_REMOVED:
+    case STORE_SLOT_MARKS_INDEX:
     case STORE_SLOT_REMAINS:
     case STORE_SLOT_EXPIRED:
     case STORE_SLOT_REPLACED:

@@ -16,6 +16,7 @@
 #include "msg/apply/users.h"
 #include "store/forgotten.h"
 #include "store/jobs.h"
+#include "store/marks.h"
 #include "store/proofs.h"
 #include "store/raw.h"
 #include "store/ttl.h"
@@ -639,6 +640,20 @@ static enum err sum_proofs(struct row_check *check, struct why *why)
     return err == OK ? OK : set_read_error(check, err, "proofs", why);
 }
 
+static bool add_mark_to_digest(void *arg, const struct row_mark *row)
+{
+    add_to_digest(arg, row_mark_hash(row));
+    return true;
+}
+
+static enum err sum_marks(struct row_check *check, struct why *why)
+{
+    if (check->slot != 0)
+        return OK;
+    enum err err = store_visit_marks(check->store, check->snapshot, (struct hash128){0}, add_mark_to_digest, check);
+    return err == OK ? OK : set_read_error(check, err, "marks", why);
+}
+
 /* Adds the rows of the index of users to the digest, and checks that none was written after the last applied entry. */
 static enum err check_user_rows(struct row_check *check, struct why *why)
 {
@@ -734,6 +749,8 @@ static enum err run_check(struct row_check *check, struct why *why)
         err = check_jobs(check, why);
     if (err == OK)
         err = sum_proofs(check, why);
+    if (err == OK)
+        err = sum_marks(check, why);
     if (err == OK)
         err = check_user_rows(check, why);
     if (err == OK)

@@ -84,6 +84,10 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
                                &ret->blocks, why);
     case MSG_QUERY_CONSUMERS:
         return msg_list_consumers(msg, arena, &ret->consumers, why);
+    case MSG_QUERY_ERASED:
+        return msg_find_erased(msg, &query->erased, arena, ret, why);
+    case MSG_QUERY_MARKS:
+        return msg_list_marks(msg, query->first_mark, arena, &ret->marks, why);
     case MSG_QUERY_LAGS:
         err = msg_find_lags(msg, query->slot, &query->lags, arena, &ret->lags, why);
         ret->applied_index = ret->lags.applied_index;

@@ -80,7 +80,9 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
     case MSG_QUERY_RULES:
         return query->slot;
     case MSG_QUERY_CONSUMERS:
-        return 0; /* slot 0 stores all consumers */
+    case MSG_QUERY_ERASED:
+    case MSG_QUERY_MARKS:
+        return 0; /* slot 0 stores all consumers and marks */
     case MSG_QUERY_FEED:
         return query->feed.slot;
     case MSG_QUERY_CHANGES:

@@ -338,7 +338,7 @@ bool space_refuses(const struct group *group, struct bytes encoded)
     /* Space is short, but not exhausted. Refuse only what stores messages, or could fill the disk in another way. */
     if (kind == COMMAND_CONSUMER || kind == COMMAND_DELETE_JOB)
         return refuses_job_or_consumer(group->node, encoded);
-    return command_stores_payloads(kind);
+    return command_stores_payloads(kind) || kind == COMMAND_MARKS;
 }
 
 static void append_node_space(struct buf *out, node_id id, uint32_t free_mb)

@@ -30,6 +30,7 @@ MODULES = [
     "test_consumers",
     "test_edits",
     "test_import",
+    "test_marks",
     "test_stored_fields",
     "test_lists",
     "test_leftovers",

@@ -1412,6 +1412,10 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
         ret->lags =
             (struct msg_lags){arena_zero(arena, CONSUMERS_MAX * sizeof(uint64_t)), query->lags.count, node->log_index};
         return OK;
+    case MSG_QUERY_ERASED:
+        ret->erased = bytes_of(arena_zero(arena, query->erased.count), query->erased.count);
+        return OK;
+    case MSG_QUERY_MARKS:
     case MSG_QUERY_RULES: /* it has none, and accepts every change */
         return OK;
     case MSG_QUERY_KINDS:

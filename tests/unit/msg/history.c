@@ -68,7 +68,7 @@ static void random_append(struct history *history, const struct model *model, co
     }
     ret->kind = COMMAND_APPEND;
     ret->flags = atomic ? COMMAND_ATOMIC : 0;
-    ret->append = (struct command_append){parts, count};
+    ret->append = (struct command_append){.parts = parts, .parts_count = count};
 }
 
 static struct range random_range(struct rng *rng, const struct model_channel *channel)

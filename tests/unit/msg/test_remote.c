@@ -541,6 +541,13 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(consumers.items[0].stated.cluster);
         SAME(consumers.items[0].stated.indexes[1]);
         SAME(consumers.items[0].since_index);
+    } else if (kind == MSG_QUERY_ERASED) {
+        SAME_BYTES(erased);
+    } else if (kind == MSG_QUERY_MARKS) {
+        SAME(marks.count);
+        SAME(marks.items[0].id.high);
+        SAME(marks.items[0].times[1].end);
+        SAME(marks.items[0].forms[3]);
     } else if (kind == MSG_QUERY_LAGS) {
         SAME(lags.count);
         SAME(lags.since_ms[1]);
@@ -581,6 +588,9 @@ static struct msg_answer whole_answer(void)
     answer.consumers = (struct consumers){&consumer, 1, 8, 9};
     answer.blocks = (struct msg_blocks){names, 1, true};
     answer.lags = (struct msg_lags){numbers, 2, 9};
+    static const struct mark mark = {{1, 2}, {{3, 4}, {6, 7}}, 2, {[3] = 8}};
+    answer.marks = (struct marks){&mark, 1};
+    answer.erased = bytes_of("\1\0\2", 3);
     answer.rules = (struct msg_rules){.rules.revision = 3, .messages = 4, .channels = 5, .ttl_sort_key = {6, true}};
     return answer;
 }

@@ -159,9 +159,10 @@ void state_dump(struct rig *rig, uint32_t slot, struct buf *ret)
     static const enum store_family families[] = {STORE_MESSAGES, STORE_CHANNELS, STORE_DELETED, STORE_DELETE_LOG,
                                                  STORE_INDEXES,  STORE_DEDUP,    STORE_USERS};
     static const enum store_slot_key keys[] = {
-        STORE_SLOT_FLOOR, STORE_SLOT_GENERATIONS, STORE_SLOT_STATE,           STORE_SLOT_MEMBERS,
-        STORE_SLOT_ERASE, STORE_SLOT_SEQ_BASE,    STORE_SLOT_FORGOTTEN,       STORE_SLOT_CONSUMERS,
-        STORE_SLOT_RULES, STORE_SLOT_NAME_KEY,    STORE_SLOT_SENDERS_DROPPED, STORE_SLOT_LIMITS_REMOVED};
+        STORE_SLOT_FLOOR,      STORE_SLOT_GENERATIONS, STORE_SLOT_STATE,           STORE_SLOT_MEMBERS,
+        STORE_SLOT_ERASE,      STORE_SLOT_SEQ_BASE,    STORE_SLOT_FORGOTTEN,       STORE_SLOT_CONSUMERS,
+        STORE_SLOT_RULES,      STORE_SLOT_NAME_KEY,    STORE_SLOT_SENDERS_DROPPED, STORE_SLOT_LIMITS_REMOVED,
+        STORE_SLOT_MARKS_INDEX};
     rig_flush(rig);
     rig_dump(rig, slot, ret);
 

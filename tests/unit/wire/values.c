@@ -268,6 +268,15 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
     case COMMAND_DELETE_JOB:
         gen_delete_job(rng, arena, &ret->delete_job);
         break;
+    case COMMAND_MARKS: {
+        struct mark *mark = arena_alloc(arena, sizeof(*mark));
+        *mark = (struct mark){{gen_number(rng), gen_number(rng)},
+                              {{1, 2}, {4, 4 + rng_below(rng, 1000)}},
+                              .times_count = (uint32_t)rng_below(rng, 3)};
+        mark->forms[rng_below(rng, sizeof(mark->forms))] = (uint8_t)rng_below(rng, 3);
+        ret->marks = (struct marks){mark, 1};
+        break;
+    }
     case COMMAND_CONSUMER:
         ret->consumer.stated = (struct consumer){.name = bytes_of_string("search"), .owner = bytes_of_string("app")};
         ret->consumer.stated.channel_prefix = gen_channel(rng, arena).id;
@@ -657,6 +666,11 @@ bool same_command(const struct command *a, const struct command *b)
                bytes_is_equal(a->members.table, b->members.table);
     case COMMAND_DELETE_JOB:
         return same_delete_job(&a->delete_job, &b->delete_job);
+    case COMMAND_MARKS: {
+        struct mark one = a->marks.items[0], other = b->marks.items[0];
+        return a->marks.count == b->marks.count && hash128_is_equal(one.id, other.id) && !mark_merge(&one, &other) &&
+               !mark_merge(&other, &one);
+    }
     case COMMAND_CONSUMER:
         return bytes_is_equal(a->consumer.stated.name, b->consumer.stated.name) &&
                consumer_check_same(&a->consumer.stated, &b->consumer.stated) == CONSUMER_ACCEPTED &&

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Implements erased.h. */
+#include "http/messages/erased.h"
+
+#include "http/request/reply.h"
+#include "wire/level.h"
+
+static bool is_asked_about(const struct message_input *item)
+{
+    return item->err == OK && command_original_may_be_erased(&item->original);
+}
+
+static void on_marks_read(struct request *req)
+{
+    struct erased_check *check = req->state;
+    struct why why = {.err = OK};
+    struct msg_answer answer;
+    if (reply_calls_error(req))
+        return;
+
+    enum err err = request_answer(req, &req->call, /* at */ 0, &answer, &why);
+    if (err == OK && answer.erased.len != check->query.erased.count)
+        err = why_set(&why, ERR_UNREADY, "slot 0 has not said which messages are erased");
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+
+    const uint8_t *verdict = answer.erased.data;
+    for (struct message_input *item = check->items; item < check->items + check->count; item++) {
+        if (is_asked_about(item))
+            item->erased = *verdict++;
+        if (item->erased != MSG_NOT_ERASED && !command_original_is_import(&item->original)) {
+            item->err = ERR_ERASED;
+            item->why = NULL;
+        }
+    }
+    check->marks_index = answer.applied_index;
+    request_free_answers(req);
+    check->next(req);
+}
+
+void erased_check_start(struct request *req, struct erased_check *check)
+{
+    uint32_t count = 0;
+    assert(req->state == check);
+    check->marks_index = 0;
+    for (uint32_t i = 0; i < check->count; i++)
+        count += is_asked_about(&check->items[i]);
+    if (count == 0 || !node_level_is_reached(http_node(req->http), WIRE_LEVEL_2)) {
+        check->next(req);
+        return;
+    }
+
+    struct msg_written *messages = arena_alloc(&req->arena, count * sizeof(*messages));
+    check->query = (struct msg_query){.kind = MSG_QUERY_ERASED, .erased = {messages, count}};
+    for (const struct message_input *item = check->items; item < check->items + check->count; item++)
+        if (is_asked_about(item))
+            *messages++ = (struct msg_written){item->channel, item->message.from_uid, item->original.timestamp_ms};
+
+    request_prepare_read(req, &req->call, /* slot */ 0, NODE_LINEARIZABLE);
+    req->call.read.queries = &check->query;
+    req->call.read.queries_count = 1;
+    request_wait_calls(req, &req->call, 1, on_marks_read);
+}
+
+/* Whether the item's channel must stay out of the Raft log. */
+static bool has_erased_name(const struct erased_check *check, const struct message_input *item)
+{
+    const struct selection sender = {.from_uid = item->message.from_uid};
+    if (item->erased != MSG_ERASED_CHANNEL && !selection_forgets(&sender, item->channel, /* has_settings */ false))
+        return false;
+
+    for (const struct message_input *other = check->items; other < check->items + check->count; other++)
+        if (other->err == OK && other->erased == MSG_NOT_ERASED && channel_is_equal(other->channel, item->channel))
+            return false;
+    return true;
+}
+
+void erased_check_make_holes(const struct erased_check *check)
+{
+    for (struct message_input *item = check->items; item < check->items + check->count; item++) {
+        if (item->erased == MSG_NOT_ERASED || item->original.seq == 0 || has_erased_name(check, item))
+            continue;
+        item->message = (struct message_body){0};
+        item->original.end_seq = item->original.seq;
+        item->original.is_erased = true;
+    }
+}
+
+void erased_check_stamp(const struct erased_check *check, struct command *append)
+{
+    if (check->marks_index != 0)
+        append->flags |= COMMAND_MARKED;
+    append->append.marks_index = check->marks_index;
+}
