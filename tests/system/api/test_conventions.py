@@ -12,8 +12,8 @@ OTHER_NAMES = {"from_seq", "to_seq", "through_seq", "type", "prefix", "timeout",
 # Every fixed part of a path. A verb belongs after a colon, and not in this list.
 NOUNS = set(
     "v1 admin alarms backup blocks certificate changes channels checks cluster compactions config consumers delete-log"
-    " deletes erasures holds jobs leaders livez local log messages metrics nodes openapi.json placement readyz"
-    " retention slots upgrade version".split()
+    " deletes erasures holds jobs leaders livez local log marks messages metrics nodes openapi.json placement"
+    " readyz retention slots upgrade version".split()
 )
 ANY_TYPE = ("payload", "", "stream_v2", "include_event_meta", "event_summary_mode")  # the last three are ignored
 # The only names whose type depends on their object.

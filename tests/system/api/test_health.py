@@ -217,8 +217,14 @@ def test_active_alarm(_daemon):
         client = Client(daemon)
         alarms = wait_until(lambda: alarms_of(client), 60, "an alarm")
         equal([(a["id"], a["kind"], a["node"], a["active"]) for a in alarms], [("1-nospace", "nospace", 1, True)])
-        health = client.get("/v1/cluster?reports=true", expect=200).json["health"]
-        check(not health["serving"] and not health["healthy"] and "sends are refused" in health["summary"], health)
+
+        def is_refusing():
+            """The summary has other words until the slots have applied their first entries."""
+            health = client.get("/v1/cluster?reports=true", expect=200).json["health"]
+            check(not health["serving"] and not health["healthy"], health)
+            return "sends are refused" in health["summary"]
+
+        wait_until(is_refusing, 60, "the summary says that sends are refused")
         check("storage.soft_free_bytes" in alarms[0]["detail"], alarms)
         equal(client.ask("POST", "/v1/alarms/1-nospace:clear", expect=409).json["code"], "conflict")
         equal(client.post("/v1/channels/1/full/messages", {"payload": "hi"}, expect=507).json["code"], "disk_full")

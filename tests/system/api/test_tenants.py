@@ -244,7 +244,7 @@ def check_coverage(contract, replies):
     for reply in replies:
         statuses[reply.method, contract.find(reply.target)[0]].add(reply.status)
     for (method, path), seen in statuses.items():
-        if path.startswith(("/v1/admin/", "/v1/alarms", "/v1/blocks", "/v1/slots", "/metrics")):
+        if path.startswith(("/v1/admin/", "/v1/alarms", "/v1/blocks", "/v1/marks", "/v1/slots", "/metrics")):
             equal(seen, {403}, f"{method} {path}")
         elif path.endswith(":cancel"):  # the tenant's job has ended
             equal(seen, {404, 409}, f"{method} {path}")
