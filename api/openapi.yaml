@@ -910,6 +910,7 @@ paths:
       description: >-
         409 names the nodes that have not purged it yet. Once all have, a majority of the slot's replicas is enough to sign.
         The reply is also 409 while that majority needs nodes that are still joining, or replicas that are still being copied.
+        With a schedule of backups, it is 409 until a backup knows of the delete. After a restore, it is 409 until the old data is erased.
         If a request became several deletes, the certificate of its `delete_id` covers all of them.
       parameters:
       - $ref: '#/components/parameters/delete_id'
@@ -2348,6 +2349,107 @@ paths:
               $ref: '#/components/headers/Node'
         default:
           $ref: '#/components/responses/Error'
+  /v1/admin/backup:start-schedule:
+    post:
+      operationId: startBackupSchedule
+      x-errors: [conflict]
+      x-example:
+        body: {cluster_id: 680f978c753e42c5, kept_days: 7}
+        status: 409
+        because: that is the id of another cluster
+      x-stability: unstable
+      tags:
+      - admin
+      summary: Lets certificates wait for the backups of a schedule.
+      description: >-
+        From now on, a delete gets its certificate only when a backup that was confirmed with `schedule_indexes` knows
+        of it. Send it before the first backup begins. It may be repeated. The reply is 409 until an upgrade from
+        0.1.0 is finalized.
+        This operation may change before version 1.0.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BackupSchedule'
+      responses:
+        '204':
+          description: The cluster has a schedule.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/admin/backup:end-schedule:
+    post:
+      operationId: endBackupSchedule
+      x-errors: [conflict]
+      x-example:
+        body: {cluster_id: 680f978c753e42c5}
+        status: 409
+        because: that is the id of another cluster
+      x-stability: unstable
+      tags:
+      - admin
+      summary: Lets certificates no longer wait for backups.
+      description: >-
+        A restore from the backups that exist would bring back what is erased after them, so remove these.
+        This operation may change before version 1.0.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ClusterChoice'
+      responses:
+        '204':
+          description: The cluster has no schedule.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/admin/old-data:confirm-erased:
+    post:
+      operationId: confirmOldDataErased
+      x-errors: [conflict]
+      x-example:
+        body: {cluster_id: 680f978c753e42c5}
+        status: 409
+        because: that is the id of another cluster
+      x-stability: unstable
+      tags:
+      - admin
+      summary: Records that the data that a restore has set aside is gone.
+      description: >-
+        After `lethed restore --old-data-remains`, the cluster gives no certificate until it gets this request.
+        This operation may change before version 1.0.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ClusterChoice'
+      responses:
+        '204':
+          description: Certificates no longer wait for old data.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+        default:
+          $ref: '#/components/responses/Error'
   /v1/admin/compactions:
     post:
       operationId: startCompaction
@@ -2434,7 +2536,8 @@ paths:
       - admin
       summary: Lists the open erasures, with what each waits for.
       description: >-
-        An erasure is open until all nodes have purged it, and all consumers have confirmed it. The jobs come first, newest first,
+        An erasure is open until all nodes have purged it, all consumers have confirmed it, a backup of the schedule knows of it,
+        and no old data of a restore remains. The jobs come first, newest first,
         and then the deletes and edits with `erase`, by their slot. A token for some channels sees those that it has requested.
         A page has at most 100 erasures. It can have fewer, or none, although `more` is true.
       parameters:
@@ -2511,7 +2614,8 @@ paths:
       - admin
       summary: Returns a signed certificate that all nodes have purged what a job deleted.
       description: >-
-        409 says that the job is still deleting, or names the nodes that have not purged its messages yet. Once all have, a
+        With a schedule of backups, the reply is 409 until a backup knows of the job's end. After a restore, it is 409 until the old data is erased.
+        Otherwise 409 says that the job is still deleting, or names the nodes that have not purged its messages yet. Once all have, a
         majority of each slot's replicas is enough to sign. The reply is also 409 while that majority needs nodes that are still
         joining, or replicas that are still being copied. A job that was cancelled has no certificate. Neither has one in the
         state `held`: the reply is 423.
@@ -4555,6 +4659,13 @@ components:
           - boolean
           - 'null'
           description: whether all consumers concerned have confirmed it, also those that the token does not see. null if slot 0 cannot be read
+        backups:
+          $ref: '#/components/schemas/Backups'
+        old_data_remains:
+          type:
+          - boolean
+          - 'null'
+          description: whether the certificate waits until the old data of a restore is erased. null if slot 0 cannot be read
       required:
       - delete_id
       - replicas
@@ -5047,6 +5158,21 @@ components:
           required:
           - ended_at
           - age_ms
+        backup_schedule:
+          type:
+          - object
+          - 'null'
+          description: The schedule of backups, for which certificates wait. null if there is none. It can be ten seconds out of date.
+          properties:
+            idle_ms:
+              type: integer
+              format: int64
+              description: The time since the schedule last saved a backup, or else began.
+          required:
+          - idle_ms
+        old_data_remains:
+          type: boolean
+          description: Certificates wait until the old data of a restore is erased. It can be ten seconds out of date.
         nodes:
           type: array
           items:
@@ -5446,8 +5572,62 @@ components:
           description: >-
             When the backup ended, in milliseconds since 1970, as `lethectl backup verify -o json` shows it. If it is
             absent or in the future, the backup has ended now.
+        schedule_indexes:
+          type: array
+          description: >-
+            Only for a backup of the schedule, once it is verified and stored: its `log_indexes`, as
+            `lethectl backup verify -o json` shows them. The deletes up to these may then get certificates.
+          items:
+            type: integer
+            format: int64
+            minimum: 0
       required:
       - cluster_id
+    BackupSchedule:
+      type: object
+      properties:
+        cluster_id:
+          type: string
+          description: The id of the cluster, as `/v1/cluster` shows it.
+        kept_days:
+          type: integer
+          minimum: 1
+          maximum: 36500
+          description: For how many days the schedule keeps its backups.
+      required:
+      - cluster_id
+      - kept_days
+    ClusterChoice:
+      type: object
+      properties:
+        cluster_id:
+          type: string
+          description: The id of the cluster, as `/v1/cluster` shows it.
+      required:
+      - cluster_id
+    Backups:
+      type:
+      - object
+      - 'null'
+      description: The schedule of backups. null if the cluster has none, or if slot 0 cannot be read.
+      properties:
+        saved:
+          type: boolean
+          description: A backup of the schedule knows of all these deletes. The certificate waits for that.
+        last_saved_at:
+          type:
+          - integer
+          - 'null'
+          format: int64
+          description: When the schedule last saved a backup. null if it has none of this cluster.
+        kept_days:
+          type: integer
+          format: int64
+          description: For how many days the schedule keeps its backups, and so the bytes of deleted messages.
+      required:
+      - saved
+      - last_saved_at
+      - kept_days
     CompactionRequest:
       type: object
       properties:
@@ -5609,6 +5789,13 @@ components:
           - boolean
           - 'null'
           description: whether the job has ended, and all consumers concerned have confirmed its deletes. null if slot 0 cannot be read
+        backups:
+          $ref: '#/components/schemas/Backups'
+        old_data_remains:
+          type:
+          - boolean
+          - 'null'
+          description: whether the certificate waits until the old data of a restore is erased. null if slot 0 cannot be read
         slot:
           type:
           - integer
@@ -5688,7 +5875,7 @@ components:
           type: boolean
         waits_for:
           type: array
-          description: The nodes that have not purged it, and the consumers that have not confirmed it and that the token may see.
+          description: The nodes that have not purged it, the consumers that have not confirmed it and that the token may see, and the copies outside the cluster that keep its certificate back.
           items:
             type: object
             properties:
@@ -5702,6 +5889,15 @@ components:
                   type: string
               consumer:
                 type: string
+              copy:
+                type: string
+                description: No `backup` of the schedule knows of the erasure yet, or the `old_data` of a restore remains.
+                enum:
+                - backup
+                - old_data
+              detail:
+                type: string
+                description: With `copy`, the cause and its cure, for people.
         held:
           type: boolean
           description: A legal hold has kept messages, so the job never counts as purged. It is listed until the others are purged and confirmed.

@@ -70,6 +70,13 @@ void consumers_fields(struct codec *codec, struct consumers *consumers)
     /* The names must ascend, so that none comes twice. */
     for (uint32_t i = 1; i < consumers->count; i++)
         codec_check(codec, bytes_compare(consumers->items[i - 1].stated.name, consumers->items[i].stated.name) < 0);
+
+    /* Without a schedule and old data, the form is that of feature level 1. */
+    bool has_outside = codec_is_reading(codec) ? reader_left(&codec->in) > 0 : !outside_is_empty(&consumers->outside);
+    if (has_outside) {
+        outside_fields(codec, &consumers->outside);
+        codec_check(codec, !outside_is_empty(&consumers->outside));
+    }
 }
 
 struct selection consumer_filter(const struct consumer *consumer)

@@ -6,6 +6,7 @@
 #define BASE_CONSUMER_H
 
 #include "base/codec.h"
+#include "base/outside.h"
 #include "base/selection.h"
 
 enum { CONSUMERS_MAX = 64, CONSUMER_NAME_MAX_BYTES = 64, CONSUMER_OWNER_MAX_BYTES = 64 };
@@ -39,6 +40,8 @@ struct consumers {
      * end that cycle, these fields record the latest run of consecutive entries that changed only consumers. For the
      * entries 11 to 13, run_after is 10 and run_last is 13: whoever has confirmed 10 counts as having confirmed 13. */
     uint64_t run_after, run_last;
+    /* A certificate needs this together with the consumers, so one value and one read have both. */
+    struct outside outside;
 };
 
 /* A consumer's filter, and how far it has confirmed one slot. The slot needs these to find the deletes that the
@@ -67,7 +70,7 @@ MUST_USE enum err consumer_check_name(struct bytes name, struct why *why);
 MUST_USE enum err consumer_check(const struct consumer *consumer, struct why *why);
 /* Decoding fails if the consumer is invalid. */
 void consumer_fields(struct codec *codec, struct consumer *consumer);
-/* Decoding fails if one of the consumers is invalid. */
+/* Decoding fails if one of the consumers is invalid. Nothing may follow these fields. */
 void consumers_fields(struct codec *codec, struct consumers *consumers);
 
 /* Returns the consumer's filter as a selection, which borrows from the consumer. */

@@ -110,6 +110,14 @@ static inline uint64_t msg_job_index_to_confirm(const struct msg_delete_job *job
     return job->is_elsewhere ? 0 : MAX(job->log_index, job->last_index);
 }
 
+/* Returns the log index up to which a backup must have the job's slot, so that a restore from it keeps the job's effects.
+ * That is the end of the job, also in a slot without its messages: a restore cancels a job that some slot lacks, and
+ * the block and the marks are in every slot. */
+static inline uint64_t msg_job_index_to_save(const struct msg_delete_job *job)
+{
+    return delete_job_is_finished(job->state) ? job->ended_index : UINT64_MAX;
+}
+
 /* The sort key of a job in a list. Lists descend, by `major` and then by `minor`. */
 struct msg_job_sort_key {
     uint64_t major, minor;
@@ -153,6 +161,8 @@ struct msg_jobs_query {
     uint32_t ids_count;
     const struct consumer_progress *consumers; /* for is_confirmed; at most CONSUMERS_MAX */
     uint32_t consumers_count;
+    bool has_released_index;  /* OPEN, level 2: an erasure that has ended after released_index is open too */
+    uint64_t released_index;  /* outside_released_index */
     struct msg_period recent; /* AWAITED: a proof of this period is recent. The node that answers sets it */
     bool skips_damaged;       /* a damaged job does not fail the query: see msg_delete_jobs.has_damaged */
     /* For lists in pages: */

@@ -90,6 +90,9 @@
       "Time at which the last backup (full or differential) ended, in seconds since 1970; 0: there was none.") \
     X(last_full_backup_s, "last_full_backup_timestamp_seconds", \
       "Time at which the last full backup of the cluster ended, in seconds since 1970; 0: there was none.") \
+    X(schedule_changed_s, "backup_schedule_timestamp_seconds", \
+      "Time at which the schedule last saved a backup, or else began, in seconds since 1970; 0: there is no schedule.") \
+    X(has_old_data, "old_data_remains", "1 while the old data of a restore is not known to be erased.") \
     X(disk_soft_free_bytes, "disk_soft_free_bytes", "Free space below which new messages are refused.")
 
 /* Gauges that are copied from the fields of the same name in struct store_stats. */

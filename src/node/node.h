@@ -496,6 +496,9 @@ struct node_cluster {
     char notice[NODE_NOTICE_MAX_BYTES];
     uint64_t revision;      /* revision of the member table; 0: the table has never changed */
     uint32_t feature_level; /* the level that the cluster uses */
+    /* From struct outside, as of some seconds ago. schedule_changed_ms is 0 if there is no schedule. */
+    uint64_t schedule_changed_ms;
+    bool has_old_data;
     uint32_t replica_count; /* replicas of each slot, if there are enough nodes */
     uint32_t peers_count;
     struct node_peer peers[NODE_MEMBERS_MAX];

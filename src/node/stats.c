@@ -689,6 +689,8 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
 
     /* Copy what the loop has published. A healthy loop renews progress_ms once per tick. */
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
+    ret->schedule_changed_ms = node->driver->views->gauges.schedule_changed_s * 1000;
+    ret->has_old_data = node->driver->views->gauges.has_old_data != 0;
     ret->is_stalled = now_ms > node->driver->views->progress_ms + STALLED_MS + node->options.tick_ms;
     ret->readiness = node->driver->views->readiness;
     const struct node_verdict *verdict = &node->driver->views->gauges.verdict;

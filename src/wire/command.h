@@ -37,7 +37,8 @@ enum command_kind {
     COMMAND_PROOF = 14,        /* records how far all replicas have applied and purged */
     COMMAND_DROP_SENDERS = 15, /* marks, and later removes, the rows of users who have no message left in a channel */
     COMMAND_MARKS = 16,        /* level 2: adds the marks of another cluster's erasures; only in slot 0 */
-    COMMAND_KIND_LAST = COMMAND_MARKS
+    COMMAND_OUTSIDE = 17,      /* level 2: changes the record of backups and old data (base/outside.h); in slot 0 */
+    COMMAND_KIND_LAST = COMMAND_OUTSIDE
 };
 
 enum command_flag {
@@ -307,6 +308,7 @@ struct command {
         struct command_delete_job delete_job;
         struct command_proof proof;
         struct marks marks;
+        struct outside_change outside;
     };
 };
 

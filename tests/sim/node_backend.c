@@ -237,6 +237,7 @@ CLIENT_VERB(do_edit, clients_edit)
 CLIENT_VERB(do_retain, clients_retain)
 CLIENT_VERB(do_forget, clients_forget)
 CLIENT_VERB(do_consume, clients_consume)
+CLIENT_VERB(do_schedule, clients_schedule)
 CLIENT_VERB(do_rule, clients_rule)
 CLIENT_VERB(do_legal_hold, clients_hold)
 CLIENT_VERB(do_read, clients_read)
@@ -670,6 +671,7 @@ static const struct {
     {"return", verb_return},
     {"forget", do_forget},
     {"consume", do_consume},
+    {"schedule", do_schedule},
     {"erase-user", verb_erase_user},
     {"unblock", verb_unblock},
     {"build", verb_build},

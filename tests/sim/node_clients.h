@@ -72,6 +72,7 @@ enum step clients_user(struct clients *clients, struct machine *machine, const s
 /* Sends a command whose result the model does not compare. */
 enum step clients_command(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,
                           const struct command *command);
+enum step clients_schedule(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_consume(struct clients *clients, struct machine *machine, const struct words *words);
 /* node_import.c: reads the options of a send that make it an import; returns the originals of its messages, or NULL. */
 void op_plan_import(struct op *op, const struct words *words);

@@ -134,8 +134,10 @@ void witness_check_consumers(struct witness *witness, struct msg *msg, slot_id s
     struct arena arena;
     struct consumers found = {0};
     arena_init(&arena);
-    if (at->consumed_count > 0 && msg_list_consumers(msg, &arena, &found, NULL) != OK)
+    if ((at->consumed_count > 0 || at->schedule != NULL) && msg_list_consumers(msg, &arena, &found, NULL) != OK)
         world_fail(witness->world, "I14: cannot read the consumers");
+    if (at->schedule != NULL)
+        witness_check_schedule(witness, &found.outside, applied);
     if (!has_only_consumed(at, found.run_after, found.run_last))
         world_fail(witness->world, "I70: consumers need not confirm the entries after %llu", LLU(found.run_after));
     for (uint32_t i = 0; i < at->consumed_count; i++) {

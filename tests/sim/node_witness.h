@@ -69,6 +69,13 @@ struct witness_erasure {
     size_t job;                            /* its place in `jobs` */
 };
 
+/* The OUTSIDE commands, the newest first. */
+struct witness_schedule {
+    const struct witness_schedule *earlier;
+    uint64_t log_index;
+    struct outside_change change;
+};
+
 struct witness_consumed {
     uint64_t log_index;
     struct command_consumer command;
@@ -112,7 +119,8 @@ struct witness_slot {
     uint32_t erasures_count, erasures_capacity;
     struct witness_consumed *consumed; /* in the arena */
     uint32_t consumed_count, consumed_capacity;
-    struct retention_rules rules; /* in the arena */
+    const struct witness_schedule *schedule; /* in the arena; only in slot 0 */
+    struct retention_rules rules;            /* in the arena */
 };
 
 struct witness {
@@ -194,6 +202,10 @@ bool has_dropped_senders(struct machine *machine, slot_id slot); /* since the la
 bool has_late_sender(struct world *world, slot_id slot);         /* I111 */
 void witness_apply_drop_senders(struct witness *witness, slot_id slot,
                                 const struct command_drop_senders *command); /* I112 */
+/* node_schedule.c */
+void witness_apply_outside(struct witness *witness, uint64_t index, const struct outside_change *change);
+void witness_check_schedule(struct witness *witness, const struct outside *found, uint64_t applied); /* I140 */
+
 /* node_consumers.c */
 void witness_apply_consumer(struct witness *witness, slot_id slot, uint64_t index,
                             const struct command_consumer *command);

@@ -433,16 +433,19 @@ static void create_client(struct download *download, const json_t *nodes)
     flag_list_done(&servers);
 }
 
-/* Tells the cluster that a backup of it is saved, so that it can report the age of its last backup. If the request
- * fails, prints the reason and returns failure_code. A caller for which that is only a warning passes CTL_OK. */
-static int record_backup(struct client *client, const char *identity, bool is_full, uint64_t ended_ms, int failure_code)
+/* Tells the cluster that a backup of it is saved, so that it can report the age of its last backup. schedule_indexes
+ * are the backup's log indexes if it is one of the schedule, and otherwise NULL. If the request fails, prints the
+ * reason and returns failure_code. A caller for which that is only a warning passes CTL_OK. */
+static int record_backup(struct client *client, const char *identity, bool is_full, uint64_t ended_ms,
+                         json_t *schedule_indexes, int failure_code)
 {
-    char body[128];
-    snprintf(body, sizeof(body), "{\"cluster_id\":\"%s\",\"full\":%s,\"ended_at\":%" PRIu64 "}", identity,
-             is_full ? "true" : "false", ended_ms);
+    struct buf body = BUF_INIT;
+    jtree_append_take(&body, JTREE_OBJECT({"cluster_id", jtree_text(identity)}, {"full", json_boolean(is_full)},
+                                          {"ended_at", jtree_u64(ended_ms)},
+                                          {"schedule_indexes", json_incref(schedule_indexes)}));
     const struct client_request request = {.method = CLIENT_POST,
                                            .path = "/v1/admin/backup:confirm",
-                                           .body = bytes_of_string(body),
+                                           .body = buf_bytes(&body),
                                            .content_type = "application/json",
                                            .may_repeat = true};
 
@@ -457,11 +460,12 @@ static int record_backup(struct client *client, const char *identity, bool is_fu
     else if (reply.status >= 300)
         client_print_problem(reply.status, buf_bytes(&reply.body), &problem);
     if (problem.len > 0)
-        code = ctl_fail(failure_code, "the backup is complete, but the cluster has not recorded its time: %s",
+        code = ctl_fail(failure_code, "the backup is complete, but the cluster has not recorded it: %s",
                         buf_string(&problem));
 
     client_reply_done(&reply);
     buf_done(&problem);
+    buf_done(&body);
     return code;
 }
 
@@ -472,7 +476,7 @@ static void record_if_in_regular_file(const struct download *download)
     const struct ctl_flags *flags = &download->ctl->flags;
     if (is_regular_file(flags->file))
         record_backup(download->client, download->identity, /* is_full */ download->base_manifest == NULL,
-                      download->state->head.known_ms, /* failure_code */ CTL_OK);
+                      download->state->head.known_ms, /* schedule_indexes */ NULL, /* failure_code */ CTL_OK);
     else if (!flags->is_quiet)
         ctl_notice("when this backup is saved, tell the cluster with 'lethectl backup record'");
 }
@@ -544,8 +548,9 @@ int ctl_run_backup_record(struct ctl *ctl)
     if (code == CTL_OK) {
         /* An older manifest has only began_at. */
         uint64_t ended_ms = jtree_get_u64(manifest, "ended_at", jtree_get_u64(manifest, "began_at", 0));
+        json_t *indexes = ctl->flags.is_of_schedule ? json_object_get(manifest, "log_indexes") : NULL;
         code = record_backup(ctl->client, jtree_get_text(manifest, "cluster_id", ""), manifest_is_full(manifest),
-                             ended_ms, /* failure_code */ CTL_REFUSED);
+                             ended_ms, indexes, /* failure_code */ CTL_REFUSED);
     }
     json_decref(manifest);
     return code;

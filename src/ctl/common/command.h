@@ -24,6 +24,7 @@ struct ctl_flags {
     const char *ca_file;
     uint64_t timeout_ms;
     bool is_help, is_insecure, is_quiet, is_yes, is_dry_run, is_all, is_raw, is_wide, is_clamped, is_ready;
+    bool is_of_schedule;
     bool is_lagging, is_erasing, is_purged, is_no_wait, forces_floor, is_blocking, is_forgetting;
     bool overrides_rules, has_override_rules, adjusts_times;
     uint64_t limit, from_seq, to_seq, after_seq, keep, slot;
@@ -114,6 +115,9 @@ int ctl_run_leader_balance(struct ctl *ctl);
 int ctl_run_backup(struct ctl *ctl);
 int ctl_run_backup_record(struct ctl *ctl);
 int ctl_run_backup_verify(struct ctl *ctl);
+int ctl_run_backup_start_schedule(struct ctl *ctl);
+int ctl_run_backup_end_schedule(struct ctl *ctl);
+int ctl_run_old_data_confirm_erased(struct ctl *ctl);
 int ctl_run_alarm_list(struct ctl *ctl);
 int ctl_run_alarm_clear(struct ctl *ctl);
 int ctl_run_health(struct ctl *ctl);

@@ -553,6 +553,10 @@ int ctl_run_erase_drill(struct ctl *ctl)
     if (ctl->flags.data_dirs.count == 0)
         return ctl_fail(CTL_USAGE, "name the data directory of a node: --data-dir");
 
+    /* A certificate may wait for a schedule that makes a backup only every five minutes. */
+    if (!ctl->flags.has_wait)
+        ctl->flags.wait_ms *= 2;
+
     /* All values are random bytes. Three of them serve as names, and so are made printable. */
     struct drill drill = {.ctl = ctl, .last_delete_id = BUF_INIT, .json = json_object()};
     drill.values = alloc(VALUE_COUNT * PAYLOAD_BYTES);

@@ -55,7 +55,9 @@ static void append_waits(const json_t *erasure, struct buf *out)
     JTREE_EACH (item, json_object_get(erasure, "waits_for")) {
         const char *consumer = jtree_get_text(item, "consumer", NULL);
         const char *reason = json_string_value(json_array_get(json_object_get(item, "blocked_by"), 0));
-        if (consumer != NULL)
+        if (json_object_get(item, "copy") != NULL)
+            buf_printf(out, "%s%s", out->len > 0 ? "; " : "", jtree_get_text(item, "detail", ""));
+        else if (consumer != NULL)
             buf_printf(out, "%sconsumer %s", out->len > 0 ? ", " : "", consumer);
         else
             ctl_append_node_reason(jtree_get_u64(item, "node", 0), reason != NULL ? reason : "running", out);

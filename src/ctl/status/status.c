@@ -19,6 +19,7 @@
 /* LIST_TIMEOUT_MS limits the requests for alarms and jobs. Without a majority, a node cannot list all jobs, and
  * would wait long. The state is then shown without them. */
 enum { LAGGING_ROWS = 10, JOB_LINES = 5, LIST_TIMEOUT_MS = 3000 };
+enum { SCHEDULE_DEAD_MS = 15 * 60 * 1000 }; /* as in the alert LetheBackupScheduleDead */
 
 /* Counts over all replicas. */
 struct replica_totals {
@@ -162,6 +163,22 @@ static void append_backup(const json_t *cluster, struct buf *out)
         append_backup_age(last_full, out);
     else
         buf_append_string(out, "never: run 'lethectl backup' without --base\n");
+}
+
+/* Appends a line "erasures" for each copy outside the cluster that keeps certificates back for more than a moment. */
+static void append_certificate_waits(const json_t *cluster, struct buf *out)
+{
+    uint64_t idle_ms = jtree_get_u64(json_object_get(cluster, "backup_schedule"), "idle_ms", 0);
+    if (idle_ms > SCHEDULE_DEAD_MS) {
+        buf_append_string(out, "erasures  get no certificate: the schedule has saved no backup for ");
+        ctl_append_duration(idle_ms, out);
+        buf_append_string(out, "\n          run or repair 'backup save', or else run 'lethectl backup end-schedule'\n");
+    }
+    if (jtree_get_bool(cluster, "old_data_remains", false))
+        buf_append_string(
+            out,
+            "erasures  get no certificate: the old data of a restore remains\n"
+            "          run 'restore --erase-old', or erase it by hand and run 'lethectl old-data confirm-erased'\n");
 }
 
 /* Counts the nodes whose version has features that the cluster does not use yet. */
@@ -397,6 +414,7 @@ static void append_overview(const struct overview *overview, struct buf *out)
     buf_printf(out, "slots     %" PRIu64 "\n", jtree_get_u64(overview->cluster, "slot_count", 0));
     append_replicas_line(overview->cluster, out);
     append_backup(overview->cluster, out);
+    append_certificate_waits(overview->cluster, out);
     append_log_sums(overview->slots, out);
     append_alarms_or_jobs("alarms", overview->alarms_status, overview->alarms, /* state */ NULL, out);
     append_alarms_or_jobs("jobs", overview->jobs_status, overview->jobs, "running", out);
@@ -452,6 +470,8 @@ static json_t *overview_json(const struct overview *overview)
                         {"copies", member_or_null(overview->cluster, "copies")},
                         {"last_backup", member_or_null(overview->cluster, "last_backup")},
                         {"last_full_backup", member_or_null(overview->cluster, "last_full_backup")},
+                        {"backup_schedule", member_or_null(overview->cluster, "backup_schedule")},
+                        {"old_data_remains", member_or_null(overview->cluster, "old_data_remains")},
                         {"alarms", member_or_null(overview->alarms, "alarms")},
                         {"upgrade_finalized", json_boolean(count_nodes_awaiting_finalize(overview) == 0)},
                         {"overdue", member_or_null(overview->alarms, "overdue")},

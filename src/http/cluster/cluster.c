@@ -67,6 +67,14 @@ static json_t *last_backup_json(const struct node *node, enum node_backup_kind k
     return JTREE_OBJECT({"ended_at", jtree_u64(ended_ms)}, {"age_ms", jtree_u64(now_ms - MIN(ended_ms, now_ms))});
 }
 
+static json_t *schedule_json(const struct node *node, const struct node_cluster *cluster)
+{
+    uint64_t changed_ms = cluster->schedule_changed_ms, now_ms = node_time_ms(node);
+    if (changed_ms == 0)
+        return json_null();
+    return JTREE_OBJECT({"idle_ms", jtree_u64(now_ms - MIN(changed_ms, now_ms))});
+}
+
 /* Returns the reply of GET /v1/cluster, without the reports. "cluster_name" is the configured name, and "cluster_id" is
  * a random id. "copies" says how many replicas are up in the slot that has the fewest, and how many it should have. */
 static json_t *cluster_json(struct request *req, const struct node_cluster *cluster)
@@ -78,7 +86,9 @@ static json_t *cluster_json(struct request *req, const struct node_cluster *clus
         {"copies", JTREE_OBJECT({"up_count", jtree_u64(copies.up)}, {"wanted_count", jtree_u64(copies.wanted)})},
         {"last_backup", last_backup_json(http_node(req->http), NODE_BACKUP_ANY)},
         {"last_full_backup", last_backup_json(http_node(req->http), NODE_BACKUP_FULL)},
-        {"slot_count", jtree_u64(cluster->slots_total)}, {"led_slot_count", jtree_u64(cluster->slots_with_leader)},
+        {"backup_schedule", schedule_json(http_node(req->http), cluster)},
+        {"old_data_remains", json_boolean(cluster->has_old_data)}, {"slot_count", jtree_u64(cluster->slots_total)},
+        {"led_slot_count", jtree_u64(cluster->slots_with_leader)},
         {"under_replicated_slot_count", jtree_u64(cluster->slots_under_replicated)},
         {"feature_level", jtree_u64(cluster->feature_level)}, {"served_by", jtree_u64(cluster->self)},
         {"version", jtree_text(LETHE_VERSION)});

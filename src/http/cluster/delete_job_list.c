@@ -73,6 +73,9 @@ static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32
     if (listing->jobs_index == MSG_JOBS_OPEN) {
         ret->jobs.consumers = job_parts_consumer_progress(&listing->reading, slot);
         ret->jobs.consumers_count = listing->consumers.count;
+        ret->jobs.has_released_index = !outside_is_empty(&listing->consumers.outside);
+        ret->jobs.released_index =
+            outside_released_index(&listing->consumers.outside, node_history(http_node(req->http)), slot);
     }
 }
 
@@ -169,7 +172,8 @@ static void list_job_if_selected(struct request *req, struct delete_job_listing 
     /* list->add applies the filter. The filter "open" also selects a job that has ended but is not yet purged and
      * confirmed, unless the job was cancelled. */
     struct job_view view = job_sum_view(reading, job);
-    bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job);
+    bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job) &&
+                      job->unreleased_count == 0;
     view.awaits_purge_or_confirmation = view.state != NODE_JOB_CANCELLED && !is_settled;
 
     /* If the consumers could not be read, it is unknown whether they have confirmed the job. */

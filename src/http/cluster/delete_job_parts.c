@@ -111,6 +111,15 @@ static bool may_client_see_job(struct request *req, const struct msg_delete_job 
     return access_check_selection(req, &part->selection, /* why */ NULL) == OK;
 }
 
+static bool is_unreleased(const struct job_reading *reading, const struct msg_delete_job *part)
+{
+    if (reading->consumers == NULL || !part->erases || !delete_job_is_finished(part->state))
+        return false;
+    uint64_t history = node_history(http_node(reading->req->http));
+    return msg_job_index_to_save(part) >
+           outside_released_index(&reading->consumers->outside, history, reading->scan.slot);
+}
+
 /* Called by the scan when a slot has answered: adds its parts to reading->sums. */
 static enum err add_slot_parts(struct request *req, struct slot_scan *scan, struct why *why)
 {
@@ -137,6 +146,7 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
         if (part->is_damaged || !may_client_see_job(req, part))
             continue;
         add_part(req, &reading->sums[i], part);
+        reading->sums[i].unreleased_count += is_unreleased(reading, part);
         if (reading->on_part != NULL)
             reading->on_part(reading, part);
     }

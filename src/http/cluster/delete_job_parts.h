@@ -15,6 +15,7 @@ struct job_sum {
     uint32_t parts_by_state[DELETE_JOB_STATES]; /* the number of slots, by the state of their part */
     /* The number of finished parts that are not applied everywhere, not purged everywhere, and not confirmed. */
     uint32_t unapplied_count, unpurged_count, unconfirmed_count;
+    uint32_t unreleased_count; /* the finished parts of an erasure that wait for a backup, or for old data to go */
     uint64_t deletes, messages, held_messages, ended_ms;
     bool has_old_part;     /* some part is past its expiry time, and only a block or a legal hold keeps it */
     bool has_damaged_part; /* only with skips_damaged. The sums lack that part */
@@ -26,7 +27,7 @@ struct job_reading {
     struct slot_scan scan;   /* must be the first member; job_parts_read sets it */
     const struct bytes *ids; /* 1 to MSG_JOBS_PAGE_MAX */
     uint32_t ids_count;
-    const struct consumers *consumers; /* for job_sum.unconfirmed_count; may be NULL */
+    const struct consumers *consumers; /* for job_sum.unconfirmed_count and unreleased_count; may be NULL */
     /* Called for each part that the caller's token may see; may be NULL. The part is valid during the call. */
     void (*on_part)(struct job_reading *reading, const struct msg_delete_job *part);
 

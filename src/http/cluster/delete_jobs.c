@@ -151,6 +151,7 @@ struct job_request {
     struct open_part open_parts[SHOWN_SLOTS_MAX]; /* further open parts are left out */
     uint32_t open_parts_count;
     uint64_t *indexes_to_confirm; /* in the arena; for each slot, the last log index that consumers must confirm */
+    uint64_t *indexes_to_save;    /* likewise, the last log index that a backup must have */
     struct confirmations confirmations;
     bool wants_certificate; /* reply with the certificate, not with the job */
     enum job_wait wait_for;
@@ -165,6 +166,7 @@ static void collect_awaited_indexes(struct job_reading *reading, const struct ms
 {
     struct job_request *job = (struct job_request *)reading; /* `reading` is its first member */
     job->indexes_to_confirm[reading->scan.slot] = msg_job_index_to_confirm(part);
+    job->indexes_to_save[reading->scan.slot] = msg_job_index_to_save(part);
 
     bool is_open = job->wait_for == WAIT_PURGED ? !part->is_purged_everywhere : !part->is_applied_everywhere;
     if (!is_open || part->state == DELETE_JOB_CANCELLED)
@@ -186,8 +188,9 @@ static struct job_request *new_job_request(struct request *req)
 {
     struct job_request *job = req->state = arena_zero(&req->arena, sizeof(*job));
     job->reading = (struct job_reading){.ids = &req->name, .ids_count = 1, .on_part = collect_awaited_indexes};
-    job->indexes_to_confirm =
-        arena_zero(&req->arena, node_slot_count(http_node(req->http)) * sizeof(*job->indexes_to_confirm));
+    size_t indexes_size = node_slot_count(http_node(req->http)) * sizeof(uint64_t);
+    job->indexes_to_confirm = arena_zero(&req->arena, indexes_size);
+    job->indexes_to_save = arena_zero(&req->arena, indexes_size);
     return job;
 }
 
@@ -232,6 +235,7 @@ static enum err update_confirmations(struct request *req, struct job_request *jo
     bool may_delete_more = sum->parts_by_state[DELETE_JOB_RUNNING] > 0 || job_sum_parts_count(sum) < slots;
     const struct confirmable deletes = {.selection = msg_job_channels(&sum->sample),
                                         .indexes = job->indexes_to_confirm,
+                                        .indexes_to_save = job->indexes_to_save,
                                         .slots_count = slots,
                                         .is_incomplete = may_delete_more};
     return confirmations_compute(req, &deletes, &job->confirmations, why);
@@ -469,8 +473,9 @@ static bool should_keep_waiting(const struct job_request *job)
         return false;
 
     /* A cancelled job never counts as purged, but consumers can still confirm the deletes that it has made. */
+    bool awaits_outside = job->wants_certificate && !confirmations_allow_certificate(&job->confirmations);
     if (job->wait_for == WAIT_PURGED)
-        return state != NODE_JOB_CANCELLED && !job_sum_is_purged(&job->reading, sum_of(job));
+        return state != NODE_JOB_CANCELLED && (awaits_outside || !job_sum_is_purged(&job->reading, sum_of(job)));
     return job->wait_for == WAIT_CONFIRMED && !job->confirmations.is_confirmed;
 }
 
@@ -551,8 +556,8 @@ void delete_jobs_show(struct request *req, uint64_t number)
         reply_problem(req, err, &why);
 }
 
-/* GET /v1/jobs/{job_id}/certificate: reads the job, waits for its purge as long as the parameter `wait` allows, and
- * replies with the certificate of erasure. */
+/* GET /v1/jobs/{job_id}/certificate: reads the job, waits for its purge and its backup as long as the parameter
+ * `wait` allows, and replies with the certificate of erasure. */
 void job_certificate_run(struct request *req)
 {
     struct why why = {.err = OK};

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET /v1/erasures: lists the open erasures, with what each waits for. An erasure is a job or a single delete, and is
- * open until all nodes have purged it and all consumers have confirmed it. The list has no names of channels or users.
+ * open until all nodes have purged it, all consumers have confirmed it, and no copy outside the cluster keeps its
+ * certificate back (base/outside.h). The list has no names of channels or users.
  *
  * A page is made in three steps:
  *
@@ -29,6 +30,7 @@ enum { CURSOR_IS_PAST_JOBS, CURSOR_JOB_MAJOR, CURSOR_JOB_MINOR, CURSOR_SLOT, CUR
 struct erasure {
     const char *id, *detail;
     bool is_job, is_applied, is_purged, is_held, may_delete_more;
+    bool is_unsaved; /* no backup of the schedule knows of all of it */
     uint64_t began_ms, messages;
     uint64_t since_ms, before_ms; /* the period of a job; 0: open at that end */
     struct bytes operator_name, reason;
@@ -85,6 +87,16 @@ static uint64_t confirmed_by(struct request *req, const struct consumer_state *c
     return consumer_confirmed(&consumer->stated, node_history(http_node(req->http)), slot);
 }
 
+static uint64_t saved_index(struct request *req, const struct erasure_page *page, uint32_t slot)
+{
+    return outside_saved_index(&page->consumers.outside, node_history(http_node(req->http)), slot);
+}
+
+static uint64_t released_index(struct request *req, const struct erasure_page *page, uint32_t slot)
+{
+    return outside_released_index(&page->consumers.outside, node_history(http_node(req->http)), slot);
+}
+
 /* Returns the set of consumers that have not confirmed a slot up to `index`. */
 static uint64_t consumers_before(struct request *req, const struct consumers *consumers, uint32_t slot, uint64_t index)
 {
@@ -108,6 +120,11 @@ static uint64_t consumers_of(const struct consumers *consumers, struct selection
 
 /* ---- the reply -------------------------------------------------------------------------------- */
 
+static json_t *copy_json(const char *copy, const char *detail)
+{
+    return JTREE_OBJECT({"copy", jtree_text(copy)}, {"detail", jtree_text(detail)});
+}
+
 static json_t *waits_for_json(struct request *req, const struct erasure_page *page, const struct erasure *item)
 {
     json_t *ret = json_array();
@@ -124,6 +141,12 @@ static json_t *waits_for_json(struct request *req, const struct erasure_page *pa
         if ((item->lagging_consumers >> i & 1) != 0 && access_check_selection(req, &filter, /* why */ NULL) == OK)
             json_array_append_new(ret, JTREE_OBJECT({"consumer", jtree_bytes(consumer->name)}));
     }
+
+    /* A backup is of no use to a job that is still deleting, and the schedule makes one for each item that asks. */
+    if (item->is_unsaved && !item->may_delete_more)
+        json_array_append_new(ret, copy_json("backup", CONFIRMATIONS_AWAITS_BACKUP));
+    if (page->consumers.outside.has_old_data)
+        json_array_append_new(ret, copy_json("old_data", CONFIRMATIONS_AWAITS_OLD_DATA));
     return ret;
 }
 
@@ -240,7 +263,7 @@ static void build_deletes_query(struct slot_scan *scan, uint32_t slot, uint32_t 
 {
     const struct erasure_page *page = (const struct erasure_page *)scan;
     struct request *req = page->reading.req;
-    uint64_t confirmed_index = UINT64_MAX;
+    uint64_t confirmed_index = released_index(req, page, slot);
     for (uint32_t i = 0; i < page->consumers.count; i++)
         confirmed_index = MIN(confirmed_index, confirmed_by(req, &page->consumers.items[i], slot));
 
@@ -266,7 +289,8 @@ static void add_delete(struct request *req, struct erasure_page *page, const str
     bool is_purged = record->log_index <= found->erased_everywhere;
     uint64_t lagging = consumers_before(req, &page->consumers, slot, record->log_index) &
                        consumers_of(&page->consumers, selection_of_record(record->channel, record->trace));
-    if (jobs_is_delete_job_id(record->origin.request_id) || (is_purged && lagging == 0))
+    bool is_closed = is_purged && lagging == 0 && record->log_index <= released_index(req, page, slot);
+    if (jobs_is_delete_job_id(record->origin.request_id) || is_closed)
         return;
 
     char id[48];
@@ -275,6 +299,7 @@ static void add_delete(struct request *req, struct erasure_page *page, const str
     *item = (struct erasure){.id = arena_string(&req->arena, bytes_of_string(id)),
                              .is_applied = record->log_index <= found->applied_everywhere,
                              .is_purged = is_purged,
+                             .is_unsaved = record->log_index > saved_index(req, page, slot),
                              .began_ms = record->deleted_at_ms,
                              .messages = record->deleted_count,
                              .operator_name = arena_copy(&req->arena, record->origin.operator_name),
@@ -357,6 +382,7 @@ static void add_job_part(struct job_reading *reading, const struct msg_delete_jo
 
     item->lagging_consumers |=
         consumers_before(reading->req, &page->consumers, reading->scan.slot, msg_job_index_to_confirm(part));
+    item->is_unsaved |= msg_job_index_to_save(part) > saved_index(reading->req, page, reading->scan.slot);
     if (!part->is_purged_everywhere)
         add_unpurged(reading->req, item, reading->scan.slot,
                      delete_job_is_finished(part->state) ? part->ended_index : STILL_DELETING);

@@ -32,6 +32,8 @@ void slots_check_stop(struct request *req, request_handler *on_safe);
 request_handler livez_run, readyz_run, version_run, openapi_run, metrics_run;
 /* last_backup.c */
 request_handler backup_confirm_run;
+/* outside.c */
+request_handler schedule_start_run, schedule_end_run, old_data_erased_run;
 /* status_page.c */
 request_handler ui_run, ui_file_run;
 /* backup.c */

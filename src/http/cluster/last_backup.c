@@ -6,6 +6,7 @@
  * The node records when the backup ended, and the reply waits until that time is on disk. A full backup counts as
  * NODE_BACKUP_FULL and as NODE_BACKUP_ANY, a differential one only as the latter. */
 #include "http/cluster/handlers.h"
+#include "http/cluster/outside.h"
 #include "http/request/access.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
@@ -35,37 +36,58 @@ static void await_full_backup_stored(struct request *req)
     reply_when_stored(req, NODE_BACKUP_FULL, await_full_backup_stored);
 }
 
-/* Checks that the cluster_id in the body is that of this cluster, so that the backup of another cluster does not
- * count. */
-static enum err check_cluster_id(struct request *req, const struct jvalue *body, struct why *why)
-{
-    struct bytes identity = BYTES_NONE;
-    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
-    enum err err = json_fields_name(body, "cluster_id", &identity, why);
-    if (err != OK)
-        return err;
-    if (identity.len == 0)
-        return why_set(why, ERR_BAD_PARAMETER, "'cluster_id' is needed: the id of the cluster in the backup");
+/* What a request has said about its backup, in req->state. */
+struct confirmed_backup {
+    bool is_full;
+    uint64_t ended_ms;
+};
 
-    /* Only an accepted member can speak for the cluster. `rejection` says why this node is not accepted, for example
-     * because it was removed. */
-    node_get_cluster(http_node(req->http), cluster);
-    if (cluster->rejection != OK)
-        return why_set(why, cluster->rejection, "%s", err_sentence(cluster->rejection));
-    if (cluster->identity[0] == '\0')
-        return why_set(why, ERR_UNREADY, "this node belongs to no cluster yet");
-    if (!bytes_is_equal(identity, bytes_of_string(cluster->identity)))
-        return why_set(why, ERR_CONFLICT, "'cluster_id' must be the id of this cluster, %s", cluster->identity);
+static void record_time(struct request *req)
+{
+    const struct confirmed_backup *backup = req->state;
+    enum node_backup_kind kind = backup->is_full ? NODE_BACKUP_FULL : NODE_BACKUP_ANY;
+    req->number = node_record_backup(http_node(req->http), kind, backup->ended_ms);
+    if (backup->is_full)
+        await_full_backup_stored(req);
+    else
+        await_any_backup_stored(req);
+}
+
+static void on_coverage_recorded(struct request *req)
+{
+    if (reply_calls_error(req))
+        return;
+    node_call_free_result(&req->call);
+    record_time(req);
+}
+
+/* Reads `list`, the member schedule_indexes. */
+static enum err parse_coverage(struct request *req, const struct jvalue *list, struct saved_slots *ret, struct why *why)
+{
+    const struct node *node = http_node(req->http);
+    uint32_t count = 0, slot_count = node_slot_count(node);
+    uint64_t *indexes = arena_alloc(&req->arena, slot_count * sizeof(*indexes));
+    if (list->kind == JVALUE_ARRAY && list->count == slot_count)
+        for (const struct jvalue *item = list->first; item != NULL && item->is_integer && item->integer >= 0;
+             item = item->next)
+            indexes[count++] = (uint64_t)item->integer;
+
+    if (count != slot_count)
+        return why_set(why, ERR_BAD_PARAMETER, "'schedule_indexes' must be a list of %u log indexes, one for each slot",
+                       slot_count);
+    *ret = (struct saved_slots){.cluster = node_history(node), .indexes = indexes, .slots_count = slot_count};
     return OK;
 }
 
-/* Handles POST /v1/admin/backup:confirm: records the end of the backup, unless a later one is known. */
+/* Handles POST /v1/admin/backup:confirm: records the end of the backup, unless a later one is known. For a backup of
+ * the schedule, slot 0 first records what it covers. */
 void backup_confirm_run(struct request *req)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
-    bool is_full = false;
-    uint64_t ended_ms = UINT64_MAX; /* now */
+    struct outside_change change = {.step = OUTSIDE_SAVED};
+    struct confirmed_backup *backup = req->state = arena_alloc(&req->arena, sizeof(*backup));
+    *backup = (struct confirmed_backup){.ended_ms = UINT64_MAX /* now */};
 
     /* Only a client that may download a backup may confirm one. That takes the roles admin and read, and the route has
      * checked only admin. */
@@ -73,19 +95,20 @@ void backup_confirm_run(struct request *req)
     if (err == OK)
         err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = json_fields_bool(body, "full", &is_full, &why);
+        err = json_fields_bool(body, "full", &backup->is_full, &why);
     if (err == OK)
-        err = json_fields_number(body, "ended_at", 1, INT64_MAX, &ended_ms, /* ret_has */ NULL, &why);
+        err = json_fields_number(body, "ended_at", 1, INT64_MAX, &backup->ended_ms, /* ret_has */ NULL, &why);
     if (err == OK)
-        err = check_cluster_id(req, body, &why);
-    if (err != OK) {
-        reply_problem(req, err, &why);
-        return;
-    }
+        err = outside_check_cluster_id(req, body, &why);
 
-    req->number = node_record_backup(http_node(req->http), is_full ? NODE_BACKUP_FULL : NODE_BACKUP_ANY, ended_ms);
-    if (is_full)
-        await_full_backup_stored(req);
+    const struct jvalue *indexes = json_fields_find(body, "schedule_indexes");
+    if (err == OK && indexes != NULL)
+        err = parse_coverage(req, indexes, &change.saved, &why);
+
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else if (indexes != NULL)
+        outside_send(req, &change, on_coverage_recorded);
     else
-        await_any_backup_stored(req);
+        record_time(req);
 }

@@ -152,7 +152,8 @@ static bool must_wait(const struct status_state *state)
     case WAIT_APPLIED:
         return !state->proof.is_applied;
     case WAIT_PURGED:
-        return !state->proof.is_purged;
+        return !state->proof.is_purged ||
+               (state->is_certificate && !confirmations_allow_certificate(&state->confirmations));
     case WAIT_CONFIRMED:
         return !state->confirmations.is_confirmed;
     case WAIT_NONE:
@@ -225,10 +226,16 @@ static void on_consumers_read(struct request *req)
     const struct confirmable this_delete = {.selection =
                                                 selection_of_record(state->record.channel, state->record.trace),
                                             .indexes = &state->log_index,
+                                            .indexes_to_save = &state->log_index,
                                             .first_slot = req->slot,
                                             .slots_count = 1};
-    enum err err = confirmations_compute(req, &this_delete, &state->confirmations, /* why */ NULL);
-    (void)err; /* if slot 0 could not be read, the reply says that the consumers are unknown */
+
+    /* Without slot 0, a status says that the consumers are unknown. A certificate may have to wait for a backup. */
+    struct why why = {.err = OK};
+    if (confirmations_compute(req, &this_delete, &state->confirmations, &why) != OK && state->is_certificate) {
+        reply_problem(req, why.err, &why);
+        return;
+    }
 
     /* Do not ask the replicas if the proof already says that all have purged the delete.
      *
@@ -328,7 +335,7 @@ static enum err read_wait(struct request *req, struct status_state *state, struc
 
 /* Starts a request for the status of a delete or, with is_certificate, for its certificate.
  *
- * A request for a certificate always waits for the purge. */
+ * A request for a certificate always waits for the purge, and for the copies outside the cluster. */
 static void start_status(struct request *req, bool is_certificate)
 {
     struct why why = {.err = OK};

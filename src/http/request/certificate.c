@@ -88,7 +88,6 @@ static enum err write_certificate(struct request *req, struct arena *arena, stru
     for (uint32_t i = 0; i < issuing->confirmations->count; i++)
         certificate.consumers_confirmed += issuing->confirmations->items[i].is_confirmed;
     certificate.consumers_pending = issuing->confirmations->count - certificate.consumers_confirmed;
-    certificate.are_consumers_unknown = !issuing->confirmations->is_known;
 
     buf_clear(&req->out); /* may hold the certificate of an attempt that failed verification */
     enum err err = certificate_write(&certificate, node_key(node), &req->out, why);
@@ -150,6 +149,14 @@ static void ask_nodes(struct request *req)
 void certificate_reply(struct request *req, const struct msg_delete_record *record,
                        const struct confirmations *confirmations)
 {
+    if (!confirmations_allow_certificate(confirmations)) {
+        struct why why;
+        why_set(&why, ERR_CONFLICT, "the messages are purged, but the certificate waits for %s",
+                confirmations->has_old_data ? CONFIRMATIONS_AWAITS_OLD_DATA : CONFIRMATIONS_AWAITS_BACKUP);
+        reply_problem(req, why.err, &why);
+        return;
+    }
+
     struct issuing *issuing = req->state = arena_alloc(&req->arena, sizeof(*issuing));
     issuing->record = record;
     issuing->confirmations = confirmations;

@@ -64,6 +64,20 @@ static void fill_confirmations(struct request *req, const struct consumers *cons
     }
 }
 
+/* Sets the members of *ret that are about the copies outside the cluster. */
+static void fill_outside(const struct outside *outside, uint64_t history, const struct confirmable *deletes,
+                         struct confirmations *ret)
+{
+    ret->has_schedule = outside->has_schedule;
+    ret->has_old_data = outside->has_old_data;
+    ret->kept_days = outside->kept_days;
+    ret->last_saved_ms = outside_has_backup(outside, history) ? outside->changed_ms : 0;
+
+    ret->is_saved = !outside->has_schedule || !deletes->is_incomplete;
+    for (uint32_t i = 0; i < deletes->slots_count; i++)
+        ret->is_saved &= deletes->indexes_to_save[i] <= outside_saved_index(outside, history, deletes->first_slot + i);
+}
+
 /* Decodes the consumers that confirmations_read_consumers has read into arena, which the caller initializes. Call
  * free_consumers afterwards, also after an error. */
 static enum err decode_consumers(struct request *req, struct arena *arena, struct consumers *ret, struct why *why)
@@ -95,8 +109,10 @@ enum err confirmations_compute(struct request *req, const struct confirmable *de
     *ret = (struct confirmations){.count = 0};
 
     enum err err = decode_consumers(req, &arena, &consumers, why);
-    if (err == OK)
+    if (err == OK) {
         fill_confirmations(req, &consumers, deletes, ret);
+        fill_outside(&consumers.outside, node_history(http_node(req->http)), deletes, ret);
+    }
     free_consumers(req, &arena);
     return err;
 }
@@ -111,6 +127,15 @@ void confirmations_set_foreign(struct request *req, struct selection *selection)
     free_consumers(req, &arena);
 }
 
+static json_t *backups_json(const struct confirmations *confirmations)
+{
+    if (!confirmations->has_schedule)
+        return json_null();
+    return JTREE_OBJECT({"saved", json_boolean(confirmations->is_saved)},
+                        {"last_saved_at", jtree_nonzero(confirmations->last_saved_ms)},
+                        {"kept_days", jtree_u64(confirmations->kept_days)});
+}
+
 json_t *confirmations_json(const struct confirmations *confirmations)
 {
     json_t *list = json_array();
@@ -123,7 +148,9 @@ json_t *confirmations_json(const struct confirmations *confirmations)
     }
     return JTREE_OBJECT(
         {"consumers", list},
-        {"confirmed_everywhere", confirmations->is_known ? json_boolean(confirmations->is_confirmed) : json_null()});
+        {"confirmed_everywhere", confirmations->is_known ? json_boolean(confirmations->is_confirmed) : json_null()},
+        {"backups", backups_json(confirmations)},
+        {"old_data_remains", confirmations->is_known ? json_boolean(confirmations->has_old_data) : json_null()});
 }
 
 void confirmations_write(struct buf *out, const struct confirmations *confirmations)

@@ -347,6 +347,7 @@ function drawCharts() {
 // ---- overview -------------------------------------------------------------------------------------------------------
 const LAG_WORTH_SHOWING = 1000;
 const BACKUP_OLD_MS = 3600000; // as in the alert LetheBackupOld
+const SCHEDULE_DEAD_MS = 15 * 60000; // as in the alert LetheBackupScheduleDead
 const FULL_BACKUP_OLD_MS = 25 * 3600000; // as in the alert LetheFullBackupOld
 // By the class of a slot's tile.
 const SLOT_STATES = {
@@ -445,6 +446,17 @@ function backupFact(backup, full) {
   return [ago(backup.age_ms), "since the last backup", backup.age_ms > BACKUP_OLD_MS];
 }
 
+// Returns a fact for each copy outside the cluster that keeps certificates back for more than a moment.
+function certificateFacts({ backup_schedule: schedule, old_data_remains: hasOldData }) {
+  const list = [];
+  if (schedule?.idle_ms > SCHEDULE_DEAD_MS) {
+    list.push(["no certificates", `no scheduled backup for ${ago(schedule.idle_ms)}: run or repair 'backup save', ` +
+      "or else run 'lethectl backup end-schedule'", true]);
+  }
+  if (hasOldData) list.push(["no certificates", "the old data of a restore remains: run 'restore --erase-old'", true]);
+  return list;
+}
+
 function drawOverview() {
   const { nodes, last_backup: backup, last_full_backup: fullBackup } = state.cluster;
   fill("totals", facts([
@@ -452,6 +464,7 @@ function drawOverview() {
     counted(sumOfSlots("channel_count"), "channel"),
     counted(sumOfSlots("delete_log_count"), "delete record"),
     backupFact(backup, fullBackup),
+    ...certificateFacts(state.cluster),
   ]));
   fill("service", facts(service()));
   fill("nodes", nodes.map(nodeCard));
@@ -860,6 +873,7 @@ function progressOfErasure(erasure) {
     waits: [
       ...nodesByReason(nodes.map((one) => [one.node, one.blocked_by.join(", ") || "purging"])),
       ...consumers.map((one) => "consumer " + one.consumer),
+      ...erasure.waits_for.filter((one) => one.copy).map((one) => one.detail),
       ...(erasure.detail ? [erasure.detail] : []),
     ],
   };

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Applies CONSUMER, the command that creates a consumer, moves its cursor, or removes it.
+/* Applies CONSUMER, the command that creates a consumer, moves its cursor, or removes it. Also applies
+ * OUTSIDE, whose record is part of the same value.
  *
  * All consumers are stored in one slot value of slot 0, so the digest, installs and backups cover them. The value stays
  * when the last consumer is removed, because a delta cannot remove a slot value. No other state depends on the
@@ -11,9 +12,8 @@
 
 #include "msg/apply/state.h"
 
-/* Reads the consumers into arena. *ret_stored is their encoded value, which is empty if the slot has none yet. */
-static enum err read_consumers(struct store *store, uint32_t slot, struct arena *arena, struct consumers *ret,
-                               struct bytes *ret_stored, struct why *why)
+enum err consumers_read(struct store *store, uint32_t slot, struct arena *arena, struct consumers *ret,
+                        struct bytes *ret_stored, struct why *why)
 {
     struct store_value value;
     struct bytes bytes;
@@ -37,7 +37,7 @@ static enum err read_consumers(struct store *store, uint32_t slot, struct arena 
 enum err msg_list_consumers(struct msg *msg, struct arena *arena, struct consumers *ret, struct why *why)
 {
     struct bytes stored;
-    return read_consumers(msg->store, /* slot */ 0, arena, ret, &stored, why);
+    return consumers_read(msg->store, /* slot */ 0, arena, ret, &stored, why);
 }
 
 /* Raises each log index of the stored cursor to that in `stated`. Never lowers an index, because confirmations can
@@ -147,13 +147,42 @@ static enum consumer_outcome change_consumers(struct consumers *consumers, const
     return CONSUMER_ACCEPTED;
 }
 
+static enum err read_value(struct msg *msg, const struct slot *slot, struct consumers *ret, struct bytes *ret_stored,
+                           struct why *why)
+{
+    enum err err = slot->is_touched ? msg_apply_flush(msg, why) : OK; /* the value may be in the open batch */
+    return err == OK ? consumers_read(msg->store, slot->id, &msg->arena, ret, ret_stored, why) : err;
+}
+
+static void replace_value(struct msg *msg, struct slot *slot, struct bytes stored, struct consumers *consumers)
+{
+    struct buf buf = BUF_INIT;
+    struct codec codec = codec_writer(&buf);
+    consumers_fields(&codec, consumers);
+    slot_digest_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_CONSUMERS, stored));
+    slot_digest_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf)));
+    store_put_slot_value(msg->batch, slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf));
+    buf_done(&buf);
+}
+
+enum err outside_change_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+{
+    struct consumers consumers;
+    struct bytes stored;
+    enum err err = read_value(msg, slot, &consumers, &stored, why);
+    if (err != OK)
+        return err;
+
+    outside_apply(&consumers.outside, &entry->command->outside, entry->command->time_ms, &msg->arena);
+    replace_value(msg, slot, stored, &consumers);
+    return OK;
+}
+
 enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     struct consumers consumers;
     struct bytes stored;
-    enum err err = slot->is_touched ? msg_apply_flush(msg, why) : OK; /* the value may be in the open batch */
-    if (err == OK)
-        err = read_consumers(msg->store, slot->id, &msg->arena, &consumers, &stored, why);
+    enum err err = read_value(msg, slot, &consumers, &stored, why);
     if (err != OK)
         return err;
 
@@ -171,13 +200,7 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
         consumers.run_after = entry->index - 1;
     consumers.run_last = entry->index;
 
-    struct buf buf = BUF_INIT;
-    struct codec codec = codec_writer(&buf);
-    consumers_fields(&codec, &consumers);
-    slot_digest_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_CONSUMERS, stored));
-    slot_digest_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf)));
-    store_put_slot_value(msg->batch, slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf));
-    buf_done(&buf);
+    replace_value(msg, slot, stored, &consumers);
 
     /* A consumer can contain a channel's name, which may be personal data. The store's files still have the old list
      * with the removed consumer, so request a purge. Otherwise the name could outlive a forgotten channel. */

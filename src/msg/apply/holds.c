@@ -26,6 +26,7 @@ static const struct channel *channel_to_remove_from(const struct command *comman
     case COMMAND_MARKS:
     case COMMAND_MEMBERS:
     case COMMAND_CONSUMER:
+    case COMMAND_OUTSIDE:
     case COMMAND_DROP_TTLS:
     case COMMAND_PROOF:
         break;

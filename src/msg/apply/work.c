@@ -35,6 +35,7 @@ struct msg_work msg_work_bound(uint8_t kind)
     case COMMAND_SET_RETENTION:
         return (struct msg_work){8, SLOT_ROWS, 4 * KIB};
     case COMMAND_CONSUMER:
+    case COMMAND_OUTSIDE:
         return (struct msg_work){2, SLOT_ROWS, 4 * MIB};
     case COMMAND_MEMBERS:
     case COMMAND_RULES:

@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "msg/apply/expiry.h"
 #include "msg/apply/jobs.h"
+#include "msg/apply/state.h"
 #include "msg/backup.h"
 #include "store/jobs.h"
 
@@ -33,6 +34,7 @@ struct msg_spread {
     struct store *store;       /* borrowed */
     struct store_batch *batch; /* owned */
     uint64_t now_ms;
+    bool keeps_old_data;
     uint32_t slot;
     struct row_applied applied;
 };
@@ -229,6 +231,24 @@ static enum err put_seq_base_and_rules(struct msg_spread *spread, struct why *wh
     return err;
 }
 
+/* Second pass, in slot 0: records that old data remains, so the new cluster knows it before it can certify anything. */
+static enum err put_old_data(struct msg_spread *spread, struct arena *scratch, struct why *why)
+{
+    struct consumers consumers;
+    struct bytes stored;
+    enum err err = consumers_read(spread->store, spread->slot, scratch, &consumers, &stored, why);
+    if (err != OK)
+        return err;
+
+    struct buf value = BUF_INIT;
+    struct codec codec = codec_writer(&value);
+    consumers.outside.has_old_data = true;
+    consumers_fields(&codec, &consumers);
+    err = put_slot_value(spread, STORE_SLOT_CONSUMERS, &value, why);
+    buf_done(&value);
+    return err;
+}
+
 /* Second pass: writes the newest seq base, rules and jobs to the current slot. known_ms: the restored slot has the
  * changes that were made up to this time. */
 static enum err update_slot(struct msg_spread *spread, uint64_t known_ms, struct arena *scratch, struct why *why)
@@ -240,6 +260,8 @@ static enum err update_slot(struct msg_spread *spread, uint64_t known_ms, struct
     err = read_jobs(spread->store, spread->slot, scratch, &jobs, why);
     if (err == OK)
         err = put_seq_base_and_rules(spread, why);
+    if (err == OK && spread->slot == 0 && spread->keeps_old_data)
+        err = put_old_data(spread, scratch, why);
     if (err != OK)
         return err;
 
@@ -359,6 +381,7 @@ enum err msg_spread_write(struct msg_spread *spread, const struct msg_spread_opt
     spread->store = options->store;
     spread->batch = store_batch_new(options->store);
     spread->now_ms = options->now_ms;
+    spread->keeps_old_data = options->keeps_old_data;
 
     enum err err = finish_rules(spread, options, why);
     for (; err == OK && spread->slot < store_identity(options->store)->slot_count; spread->slot++) {

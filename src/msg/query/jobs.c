@@ -3,7 +3,8 @@
  * to be complete on all nodes. A slot can keep hundreds of thousands of jobs, so every query uses an index
  * (store/jobs.h), or reads a limited number of jobs.
  *
- * A job is *closed* when it is purged on all nodes, and confirmed by all consumers that can have its messages. */
+ * A job is *closed* when it is purged on all nodes, and confirmed by all consumers that can have its messages. An
+ * erasure also waits for the copies outside the cluster (base/outside.h). */
 #include <stdlib.h>
 
 #include "base/map.h"
@@ -310,7 +311,8 @@ static bool belongs_to_list(struct job_page_search *listing, const struct row_de
     struct msg_delete_job item = describe_job(listing, row);
     bool is_running = row->state == DELETE_JOB_RUNNING;
     bool is_finished = delete_job_is_finished(row->state);
-    bool is_closed = item.is_purged_everywhere && item.is_confirmed;
+    bool awaits_outside = row->erases && query->has_released_index && row->ended_index > query->released_index;
+    bool is_closed = item.is_purged_everywhere && item.is_confirmed && !awaits_outside;
     switch (query->list) {
     case MSG_JOBS_UNAPPLIED:
         return !item.is_applied_everywhere && (is_running || is_finished);
@@ -394,7 +396,7 @@ static uint64_t closed_index(const struct job_page_search *listing, enum purge_s
     uint64_t ret = proven_purged(listing->proven, scope);
     for (uint32_t i = 0; i < query->consumers_count; i++)
         ret = MIN(ret, query->consumers[i].confirmed);
-    return ret;
+    return query->has_released_index ? MIN(ret, query->released_index) : ret;
 }
 
 /* Like add_candidate, for the index of ended jobs, but skips the erasures that are closed. The caller begins its visit

@@ -3,7 +3,9 @@
  * a metric; the node never waits for a consumer.
  *
  * Each node measures the slots that it leads. It first reads the consumers, which are stored in slot 0, with a READ
- * call, on another node if necessary. A background thread then reads the records of the slots' deletes. */
+ * call, on another node if necessary. A background thread then reads the records of the slots' deletes.
+ *
+ * The same read tells of the schedule of backups and of old data (base/outside.h), which every node reports. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -17,6 +19,13 @@ struct oldest {
     slot_id slot;
 };
 
+/* The result of a measurement. */
+struct measured {
+    struct oldest oldest;
+    uint64_t schedule_changed_ms; /* 0: there is no schedule */
+    bool has_old_data;
+};
+
 struct consumer_lag {
     struct node *node;
     struct msg_query consumers_query;
@@ -24,8 +33,8 @@ struct consumer_lag {
     struct node_background_task task;
     bool is_busy; /* the call or the task is pending, and owns `found` and `has_succeeded` */
     bool has_succeeded;
-    struct oldest found, last_result; /* results of the running measurement, and of the last successful one */
-    uint64_t began_ms;                /* monotonic: when the last measurement began */
+    struct measured found, last_result; /* results of the running measurement, and of the last successful one */
+    uint64_t began_ms;                  /* monotonic: when the last measurement began */
 };
 
 /* Updates lag->found with the oldest delete in the slot that one of the consumers has not confirmed.
@@ -49,8 +58,8 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
      * creation if that is later. 0 means that it owes none. */
     for (uint32_t i = 0; err == OK && i < consumers->count; i++) {
         uint64_t since_ms = consumer_pending_since(&consumers->items[i], answer.lags.since_ms[i]);
-        if (since_ms != 0 && (lag->found.since_ms == 0 || since_ms < lag->found.since_ms))
-            lag->found = (struct oldest){since_ms, slot};
+        if (since_ms != 0 && (lag->found.oldest.since_ms == 0 || since_ms < lag->found.oldest.since_ms))
+            lag->found.oldest = (struct oldest){since_ms, slot};
     }
     arena_done(&arena);
 }
@@ -64,8 +73,10 @@ static void measure_slots(struct node_background_task *task)
     struct arena arena;
     arena_init(&arena);
 
-    lag->found = (struct oldest){0};
     lag->has_succeeded = node_answer(node, &lag->call, /* query */ 0, &arena, &answer, /* why */ NULL) == OK;
+    if (lag->has_succeeded)
+        lag->found = (struct measured){.schedule_changed_ms = answer.consumers.outside.changed_ms,
+                                       .has_old_data = answer.consumers.outside.has_old_data};
     if (lag->has_succeeded && answer.consumers.count > 0) {
         for (slot_id slot = 0; slot < node->groups_count; slot++)
             if (node->groups[slot].role == RAFT_LEADER)
@@ -111,10 +122,8 @@ void consumer_lag_each_second(struct node *node)
         return;
     lag->began_ms = node->now_ms;
 
-    if (!upkeep_leads_any(node)) {
-        lag->last_result = (struct oldest){0};
-        return;
-    }
+    if (!upkeep_leads_any(node))
+        lag->last_result.oldest = (struct oldest){0};
 
     lag->node = node;
     lag->is_busy = true;
@@ -135,7 +144,10 @@ void consumer_lag_each_second(struct node *node)
 
 void consumer_lag_offer(const struct node *node, struct node_metrics *ret)
 {
-    const struct oldest *last_result = &node->upkeep->consumer_lag->last_result;
+    const struct measured *measured = &node->upkeep->consumer_lag->last_result;
+    const struct oldest *last_result = &measured->oldest;
+    ret->schedule_changed_s = measured->schedule_changed_ms / 1000;
+    ret->has_old_data = measured->has_old_data;
     ret->consumer_lag_s = 0;
     if (last_result->since_ms == 0)
         return;

@@ -24,6 +24,7 @@ MODULES = [
     "test_effects",
     "test_periods",
     "test_certificate",
+    "test_schedule",
     "test_users",
     "test_selectors",
     "test_sync",

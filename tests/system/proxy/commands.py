@@ -120,7 +120,10 @@ def use_cluster(ctl, name):
         f"backup --file {name}.backup",
         f"backup verify {name}.backup",
         f"backup --base {name}.backup --file {name}.diff",
-        f"backup record {name}.diff",
+        "backup start-schedule 7",
+        f"backup record {name}.diff --schedule",
+        "backup end-schedule --yes",
+        "old-data confirm-erased --yes",
         "replica set-count 3 --dry-run",
         "node drain 2 --dry-run",
     ):

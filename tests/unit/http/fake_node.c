@@ -64,6 +64,8 @@ struct node {
     uint64_t listed;  /* channels */
     enum err fails[NODE_CALL_KINDS], slot_fails[FAKE_SLOTS], refuses;
     node_id fail_leader;
+    struct outside outside;
+    bool has_purged_deletes;
     struct consumer_state consumer; /* without a name: none */
     uint32_t delay_ms;
     raft_index follower_applied;
@@ -1140,6 +1142,20 @@ void fake_node_set_full(struct node *node, uint32_t slots)
     mutex_unlock(&node->lock);
 }
 
+void fake_node_set_outside(struct node *node, struct outside outside)
+{
+    mutex_lock(&node->lock);
+    node->outside = outside;
+    mutex_unlock(&node->lock);
+}
+
+void fake_node_purge_deletes(struct node *node)
+{
+    mutex_lock(&node->lock);
+    node->has_purged_deletes = true;
+    mutex_unlock(&node->lock);
+}
+
 void fake_node_set_consumer(struct node *node, const struct consumer_state *consumer)
 {
     mutex_lock(&node->lock);
@@ -1349,6 +1365,7 @@ void fake_node_finish_jobs(struct node *node)
     mutex_lock(&node->lock);
     for (struct fake_job *at = node->delete_jobs; at != NULL; at = at->next) {
         at->part.state = DELETE_JOB_DONE;
+        at->part.ended_index = node->log_index + 1;
         at->part.is_applied_everywhere = at->part.is_purged_everywhere = true;
     }
     mutex_unlock(&node->lock);
@@ -1390,6 +1407,7 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
         return list_deletes(node, &query->deletes, arena, &ret->deletes, why);
     case MSG_QUERY_DELETE:
         ret->proof.is_applied = query->number <= node->proven_applied;
+        ret->proof.is_purged = node->has_purged_deletes;
         return get_delete(node, query->slot, query->number, arena, &ret->record, why);
     case MSG_QUERY_PREVIEW:
         return preview_delete(node, &query->preview, arena, &ret->preview, &ret->applied_index, why);
@@ -1407,6 +1425,7 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
         return why_set(why, ERR_NOT_SUPPORTED, "the fake node has no feed");
     case MSG_QUERY_CONSUMERS:
         ret->consumers = (struct consumers){.items = &node->consumer, .count = node->consumer.stated.name.len > 0};
+        ret->consumers.outside = node->outside;
         return OK;
     case MSG_QUERY_LAGS:
         ret->lags =

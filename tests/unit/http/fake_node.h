@@ -51,6 +51,9 @@ void fake_node_read_elsewhere(struct node *node, node_id id);
 void fake_node_set_stale(struct node *node, bool is_stale);
 /* Sets the only consumer, which no command changes. Its strings and indexes are borrowed. */
 void fake_node_set_consumer(struct node *node, const struct consumer_state *consumer);
+/* Sets the record of backups and old data, which no command changes. Its indexes are borrowed. */
+void fake_node_set_outside(struct node *node, struct outside outside);
+void fake_node_purge_deletes(struct node *node); /* all single deletes then count as purged everywhere */
 void fake_node_set_replaying(struct node *node, uint32_t slots);
 void fake_node_set_full(struct node *node, uint32_t slots);            /* refuse appends */
 uint64_t fake_node_started(struct node *node);                         /* number of calls, also those in progress */

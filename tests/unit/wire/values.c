@@ -277,6 +277,13 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->marks = (struct marks){mark, 1};
         break;
     }
+    case COMMAND_OUTSIDE:
+        ret->outside.step = (enum outside_step)rng_below(rng, OUTSIDE_STEPS);
+        ret->outside.kept_days = (uint32_t)rng_below(rng, OUTSIDE_KEPT_DAYS_MAX + 1);
+        ret->outside.saved.cluster = gen_number(rng);
+        ret->outside.saved.indexes = (const void *)arena_copy(arena, bytes_of(&(uint64_t){gen_number(rng)}, 8)).data;
+        ret->outside.saved.slots_count = 1;
+        break;
     case COMMAND_CONSUMER:
         ret->consumer.stated = (struct consumer){.name = bytes_of_string("search"), .owner = bytes_of_string("app")};
         ret->consumer.stated.channel_prefix = gen_channel(rng, arena).id;
@@ -671,6 +678,11 @@ bool same_command(const struct command *a, const struct command *b)
         return a->marks.count == b->marks.count && hash128_is_equal(one.id, other.id) && !mark_merge(&one, &other) &&
                !mark_merge(&other, &one);
     }
+    case COMMAND_OUTSIDE:
+        return a->outside.step == b->outside.step && a->outside.kept_days == b->outside.kept_days &&
+               a->outside.saved.cluster == b->outside.saved.cluster &&
+               a->outside.saved.slots_count == b->outside.saved.slots_count &&
+               a->outside.saved.indexes[0] == b->outside.saved.indexes[0];
     case COMMAND_CONSUMER:
         return bytes_is_equal(a->consumer.stated.name, b->consumer.stated.name) &&
                consumer_check_same(&a->consumer.stated, &b->consumer.stated) == CONSUMER_ACCEPTED &&

@@ -1,0 +1,119 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The routes with which an operator starts and ends the schedule of backups, and says that the old data of a restore is
+ * erased. last_backup.c records the backups themselves. */
+#include "http/cluster/outside.h"
+
+#include "http/cluster/handlers.h"
+#include "http/request/confirmations.h"
+#include "http/request/reply.h"
+#include "wire/command.h"
+#include "wire/level.h"
+
+enum err outside_check_cluster_id(struct request *req, const struct jvalue *body, struct why *why)
+{
+    struct bytes identity = BYTES_NONE;
+    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
+    enum err err = json_fields_name(body, "cluster_id", &identity, why);
+    if (err != OK)
+        return err;
+    if (identity.len == 0)
+        return why_set(why, ERR_BAD_PARAMETER, "'cluster_id' is needed: the id of the cluster that is meant");
+
+    /* Only an accepted member can speak for the cluster. `rejection` says why this node is not accepted, for example
+     * because it was removed. */
+    node_get_cluster(http_node(req->http), cluster);
+    if (cluster->rejection != OK)
+        return why_set(why, cluster->rejection, "%s", err_sentence(cluster->rejection));
+    if (cluster->identity[0] == '\0')
+        return why_set(why, ERR_UNREADY, "this node belongs to no cluster yet");
+    if (!bytes_is_equal(identity, bytes_of_string(cluster->identity)))
+        return why_set(why, ERR_CONFLICT, "'cluster_id' must be the id of this cluster, %s", cluster->identity);
+    return OK;
+}
+
+void outside_send(struct request *req, const struct outside_change *change, request_handler *next)
+{
+    if (!node_level_is_reached(http_node(req->http), WIRE_LEVEL_2)) {
+        struct why why;
+        why_set(&why, ERR_CONFLICT, "certificates cannot wait for backups before 'lethectl upgrade finalize'");
+        reply_problem(req, why.err, &why);
+        return;
+    }
+
+    const struct command command = {.kind = COMMAND_OUTSIDE, .outside = *change};
+    request_prepare_command(req, &req->call, /* slot */ 0, command_encode(&command));
+    request_wait_calls(req, &req->call, 1, next);
+}
+
+static void on_changed(struct request *req)
+{
+    if (reply_calls_error(req))
+        return;
+    node_call_free_result(&req->call);
+    reply_send(req, 204, MEDIA_NONE);
+}
+
+static bool changes_something(const struct outside_change *change, const struct outside *outside)
+{
+    if (change->step == OUTSIDE_START_SCHEDULE)
+        return !outside->has_schedule || outside->kept_days != change->kept_days;
+    return change->step == OUTSIDE_END_SCHEDULE ? outside->has_schedule : outside->has_old_data;
+}
+
+/* The schedule announces itself before each backup. That needs no write, so backups go on while the disks are full. */
+static void send_if_needed(struct request *req)
+{
+    const struct outside_change *change = req->state;
+    struct why why = {.err = OK};
+    struct msg_answer answer;
+    if (reply_calls_error(req))
+        return;
+
+    if (request_answer(req, &req->call, /* query */ 0, &answer, &why) != OK)
+        reply_problem(req, why.err, &why);
+    else if (changes_something(change, &answer.consumers.outside))
+        outside_send(req, change, on_changed);
+    else
+        reply_send(req, 204, MEDIA_NONE);
+}
+
+static void run_step(struct request *req, enum outside_step step)
+{
+    struct why why = {.err = OK};
+    const struct jvalue *body = NULL;
+    uint64_t kept_days = 0;
+
+    enum err err = json_fields_parse(req, &body, &why);
+    if (err == OK)
+        err = json_fields_number(body, "kept_days", 1, OUTSIDE_KEPT_DAYS_MAX, &kept_days, /* ret_has */ NULL, &why);
+    if (err == OK && step == OUTSIDE_START_SCHEDULE && kept_days == 0)
+        err = why_set(&why, ERR_BAD_PARAMETER, "'kept_days' is needed: for how long the schedule keeps its backups");
+    if (err == OK)
+        err = outside_check_cluster_id(req, body, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+
+    struct outside_change *change = req->state = arena_alloc(&req->arena, sizeof(*change));
+    *change = (struct outside_change){.step = step, .kept_days = (uint32_t)kept_days};
+    confirmations_read_consumers(req, send_if_needed);
+}
+
+/* POST /v1/admin/backup:start-schedule */
+void schedule_start_run(struct request *req)
+{
+    run_step(req, OUTSIDE_START_SCHEDULE);
+}
+
+/* POST /v1/admin/backup:end-schedule */
+void schedule_end_run(struct request *req)
+{
+    run_step(req, OUTSIDE_END_SCHEDULE);
+}
+
+/* POST /v1/admin/old-data:confirm-erased */
+void old_data_erased_run(struct request *req)
+{
+    run_step(req, OUTSIDE_OLD_DATA_ERASED);
+}
