@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-# Sends encrypted backups to a bucket: a differential one in each run, and once a day a full one too.
+# Sends encrypted backups to a bucket: a differential one every five minutes or when an erasure waits, and once a day a
+# full one too.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: lethe-backup
 spec:
-  schedule: "*/5 * * * *"
+  schedule: "* * * * *"
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -30,7 +31,7 @@ spec:
               image: lethe:latest
               imagePullPolicy: IfNotPresent
               command: [/usr/share/lethe/ops/backup]
-              args: [save]
+              args: [save, --if-due]
               envFrom:
                 - secretRef: {name: lethe-backup}
               env:

@@ -277,6 +277,22 @@ groups:
           summary: "{{ if gt $value 1e9 }}The cluster has never had a full backup{{ else }}The last full backup ended {{ $value | humanizeDuration }} ago{{ end }}"
           description: "Every restore depends on a full backup. Until there is a new one, differential backups grow, and old backups keep deleted messages."
           runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethefullbackupold
+      - alert: LetheBackupScheduleDead
+        expr: time() - max by (job, cluster) (lethe_backup_schedule_timestamp_seconds != 0) > 15 * 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The schedule has saved no backup for {{ $value | humanizeDuration }}"
+          description: "No erasure gets a certificate. Run or repair 'backup save', or else run 'lethectl backup end-schedule'."
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethebackupscheduledead
+      - alert: LetheOldDataRemains
+        expr: max by (job, cluster) (lethe_old_data_remains) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The old data of a restore is not erased yet"
+          description: "No erasure gets a certificate. Run 'restore --erase-old'."
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#letheolddataremains
       - alert: LetheSnapshotOld
         expr: time() - lethe_rocksdb_oldest_snapshot_timestamp_seconds > 7200
         for: 5m

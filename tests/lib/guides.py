@@ -46,6 +46,11 @@ def cron_command(page):
     return line.split(None, 5)[5]
 
 
+def backup_command():
+    """The command of the schedule in back-up.md, made to save a backup even if none is due."""
+    return cron_command("back-up.md").replace(" --if-due", "")
+
+
 def places_of(block, nodes):
     """Returns the hosts and the user that the first line of a block names. The user is None if it names none."""
     place = re.match(r"# on (.+?)(?:, as (root))?\n", block)

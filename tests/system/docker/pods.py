@@ -224,7 +224,8 @@ def jobs_save_and_restore(one):
     one.run_job("lethe-backup")
     must(
         "DELETE",
-        MESSAGES + "?start_seq={0}&end_seq={0}".format(one.call(1, "GET", MESSAGES + "?after_seq=0")[1]["last_seq"]),
+        MESSAGES
+        + "?start_seq={0}&end_seq={0}&erase=1".format(one.call(1, "GET", MESSAGES + "?after_seq=0")[1]["last_seq"]),
     )
     one.run_job("lethe-backup")
     must("POST", MESSAGES, {"payload": "after the backup", "client_msg_no": "after"})

@@ -549,10 +549,11 @@ def saves_and_restores(one):
         os.chmod(saved, 0o777)  # for the user of the containers
         one.follow_readme("Backups", SAVED=saved)
         one.delete(1, CHANNELS[3], 20, 22)
-        one.follow_readme("Backups", SAVED=saved)
+        one.sh(f'cd "{os.path.dirname(COMPOSE_FILE)}"\n' + commands_of("Backups").replace(" --if-due", ""), SAVED=saved)
         one.follow_readme(
             "Steps 2 and 3", "Step 5", "Step 6", "Backups", SAVED=saved, FIRST="node2", SOURCES="/backups/sources"
         )
+        one.compose("exec", "-T", "node1", "lethectl", "backup", "end-schedule", "--yes")  # for the later tests
     one.wait_ready(NODES)
     one.check_equal()
 

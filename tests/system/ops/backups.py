@@ -102,6 +102,27 @@ class Site:
     def recorded_at(self, kind="last_backup"):
         return self.node.insist("GET", "/v1/cluster", expect=200).json[kind]["ended_at"]
 
+    def erase(self, seq):
+        """Returns the path of the erasure's status."""
+        return "/v1/deletes/" + self.node.insist("DELETE", f"{ROOM}/messages/{seq}?erase=1").json["delete_id"]
+
+    def is_saved(self, erasure):
+        return self.node.insist("GET", erasure, expect=200).json["backups"]["saved"]
+
+    @contextlib.contextmanager
+    def paused(self, pattern, *flags):
+        """Runs save, which pauses after the first download that matches, until the end of the `with`."""
+        gate, reached = self.folder / "open", self.folder / "reached"
+        wait = f'real "$@" && if mkdir "{reached}" 2>/dev/null; then until [ -e "{gate}" ]; do sleep 0.05; done; fi'
+        environment = self.environment | {"TMPDIR": str(self.folder)}
+        with self.broken("lethectl", pattern, wait), background([SCRIPT, "save", *flags], **environment) as slow:
+            wait_until(reached.exists, PATIENCE, "the slow run has its download")
+            yield
+            gate.touch()
+            equal(slow.wait(240), 0)
+        gate.unlink()
+        reached.rmdir()
+
     def restored(self, *flags):
         """Restores from the fetched files, and returns the payloads of the room."""
         with tempfile.TemporaryDirectory() as folder:
@@ -283,6 +304,65 @@ def damaged_newest(site):
     site.fetch(error="is intact")
 
 
+def saves_for_erasures(site):
+    """--if-due saves after five minutes, and for an erasure; a run beside another does nothing, and says nothing"""
+    for text in ("first", "second", "stays"):
+        site.send(text)
+    with site.paused(FULL_DOWNLOAD, "--if-due"):
+        erasure = site.erase(1)  # too late for the first backup
+        site.save("--if-due")
+    check(not site.is_saved(erasure), "the first backup releases a later erasure")
+
+    with site.paused("*--base*", "--if-due"):
+        site.save("--if-due")
+        check(not site.is_saved(erasure), "a backup counts before it is stored")
+    check(site.is_saved(erasure), "no backup was made for the erasure")
+
+    before = site.names("")
+    site.at(0, 3 + 4.5 / 60).save("--if-due")
+    equal(site.names(""), before)
+    site.at(0, 3 + 5.5 / 60).save("--if-due")
+    check(site.names("") != before, "no backup after five minutes")
+
+    erasure = site.erase(2)
+    with site.broken("lethectl", '"backup record"*', "echo refused >&2; exit 1"):
+        site.save("--if-due", error="refused")
+    check(not site.is_saved(erasure), "the erasure is released without a record")
+
+
+def overtaken(site):
+    """fetch takes the differential backup that has released an erasure, whichever full one runs beside it"""
+    for text in ("first", "second", "stays"):
+        site.send(text)
+    site.save()
+
+    # The differential backup begins first, but reads its slots after the full one.
+    gate = site.folder / "gate"
+    late = f'touch "{gate}.reached"; until [ -e "{gate}" ]; do sleep 0.05; done; real "$@"'
+    environment = site.at(0, 4).environment | {"TMPDIR": str(site.folder)}
+    with site.broken("lethectl", "*--base*", late), background([SCRIPT, "save"], **environment) as slow:
+        wait_until(gate.with_suffix(".reached").exists, PATIENCE, "the differential backup has begun")
+        site.at(0, 5).save("--full")
+        erasure = site.erase(1)
+        gate.touch()
+        equal(slow.wait(240), 0)
+    check(site.is_saved(erasure), "the differential backup does not count")
+    site.fetch()
+    equal(site.restored(), ["second", "stays"])
+
+    # --replace would remove a differential backup that is newer than its full one.
+    with site.paused(FULL_DOWNLOAD, "--replace", "--yes"):
+        erasure = site.erase(2)
+        site.save("--if-due")
+    check(not site.is_saved(erasure), "a backup that is gone has released the erasure")
+
+
+def test_saves_for_erasures():
+    with new_site(is_remote=False) as site:
+        saves_for_erasures(site)
+
+
+test_overtaken_in_a_folder, test_overtaken_at_a_remote = in_both_places(overtaken)
 test_full_is_due_in_a_folder, test_full_is_due_at_a_remote = in_both_places(full_is_due)
 test_trouble_in_a_folder, test_trouble_at_a_remote = in_both_places(live_through_trouble)
 test_replace_in_a_folder, test_replace_at_a_remote = in_both_places(replace)

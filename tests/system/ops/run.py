@@ -138,6 +138,7 @@ def test_usage_errors_send_nothing():
                 "backup save folder",
                 "backup save --before now",
                 "backup save --full --replace",
+                "backup save --if-due --full",
                 "backup fetch",
                 "backup fetch a b",
                 "backup fetch a --replace",

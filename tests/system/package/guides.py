@@ -10,7 +10,7 @@ import json
 import sys
 
 from tests.lib import check, equal, retry
-from tests.lib.guides import YOURS, cron_command
+from tests.lib.guides import YOURS, backup_command, cron_command
 from tests.system.docker.engine import docker, run_in_turn
 
 from .machines import YOU, Machines
@@ -154,7 +154,7 @@ def back_up(site):
     """the commands and the line for cron write a full and a differential backup"""
     site.follow("back-up.md", without="### S3")
     site.as_you("rm backups/*")
-    for _ in range(2):
+    for command in (cron_command("back-up.md"), backup_command()):
         docker(
             "exec",
             "-u",
@@ -163,7 +163,7 @@ def back_up(site):
             "sh",
             "-c",
             'exec env -i HOME="$HOME" PATH=/usr/bin:/bin sh -c "$0"',
-            cron_command("back-up.md"),
+            command,
             seconds=PATIENCE,
         )
     site.as_you("lethectl backup verify backups/*.full && lethectl backup verify backups/*.diff")

@@ -309,6 +309,43 @@ tests:
         exp_samples:
           - {labels: '{alertname="LetheWorkOverdue",instance="a"}', value: 1}
 
+  - name: certificates wait for a dead schedule and for old data, but not in a cluster without them
+    interval: 1m
+    input_series:
+      - series: 'lethe_backup_schedule_timestamp_seconds{job="dead",instance="a"}'
+        values: '60x70'
+      - series: 'lethe_backup_schedule_timestamp_seconds{job="alive",instance="b"}'
+        values: '60+60x70'
+      - series: 'lethe_backup_schedule_timestamp_seconds{job="none",instance="c"}'
+        values: '0x70'
+      - series: 'lethe_old_data_remains{job="dead",instance="a"}'
+        values: '1x70'
+      - series: 'lethe_old_data_remains{job="alive",instance="b"}'
+        values: '1x30 0x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: LetheBackupScheduleDead
+        exp_alerts: []
+      - eval_time: 31m
+        alertname: LetheBackupScheduleDead
+        exp_alerts:
+          - exp_labels: {job: dead, severity: warning}
+            exp_annotations:
+              summary: "The schedule has saved no backup for 30m 0s"
+              description: "No erasure gets a certificate. Run or repair 'backup save', or else run 'lethectl backup end-schedule'."
+              runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethebackupscheduledead
+      - eval_time: 55m
+        alertname: LetheOldDataRemains
+        exp_alerts: []
+      - eval_time: 65m
+        alertname: LetheOldDataRemains
+        exp_alerts:
+          - exp_labels: {job: dead, severity: warning}
+            exp_annotations:
+              summary: "The old data of a restore is not erased yet"
+              description: "No erasure gets a certificate. Run 'restore --erase-old'."
+              runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#letheolddataremains
+
   # The clock of a test begins in 1970. This value is as far from it as 0 is from today.
   - name: there has never been a backup
     interval: 1m

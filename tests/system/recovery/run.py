@@ -21,7 +21,7 @@ import threading
 import time
 
 from tests.lib import BUILD, PATIENCE, MissingTool, Runner, check, equal, run, tests_in, wait_job, wait_until
-from tests.lib.guides import YOURS, commands_of, cron_command
+from tests.lib.guides import YOURS, backup_command, commands_of, cron_command
 from tests.lib.preload import asan_options
 from tests.lib.s3 import s3_server
 from tests.system.year.machines import SLOTS, Site, localized
@@ -76,6 +76,7 @@ class Chat:
         wait_job(self.site.nodes[0], f"/v1/jobs/{job['id']}")
         for messages in self.rooms.values():
             self.erased += [messages.pop(seq)[1] for seq, (sender, _) in list(messages.items()) if sender == user]
+        return job["id"]
 
     def stored(self):
         """{room: [(sender, text)]}, as the cluster has them in the channels of type 2."""
@@ -97,7 +98,14 @@ class Chat:
         return self.site.as_you(f"if {command}; then exit 1; fi")
 
     def run_cron(self):
+        run([*self.site.shell_on(YOURS), "-c", localized(backup_command())], 240)
+
+    def certify(self, job, status=200):
+        """Lets the schedule run as the guide has it. Returns the reply to the request for the job's certificate."""
+        node = self.site.nodes[0]
+        check(node.insist("GET", f"/v1/jobs/{job}?wait_for=purged&wait=45s").json["purged_everywhere"], "no purge")
         run([*self.site.shell_on(YOURS), "-c", localized(cron_command("back-up.md"))], 240)
+        return node.insist("GET", f"/v1/jobs/{job}/certificate", expect=status).json
 
     @contextlib.contextmanager
     def traffic(self, *rooms):
@@ -167,7 +175,11 @@ def check_result(chat):
     """After a restore: the messages are right, an erasure can be proven, and the schedule works."""
     equal(chat.stored(), chat.seen())
     chat.site.as_you("lethectl send 2/proof secret --from-uid carl")
-    text = chat.site.as_you("lethectl erase carl --file carl.json --keys keys.txt --yes && rm carl.json*")
+    text = chat.site.as_you(
+        f"""lethectl erase carl --file carl.json --keys keys.txt --yes & erasing=$!
+        while kill -0 $erasing 2>/dev/null; do {cron_command("back-up.md")}; done
+        wait $erasing && rm carl.json*"""
+    )
     check("VALID: 1 message was erased" in text, text)
     chat.run_cron()
     for node in chat.site.nodes:
@@ -195,7 +207,7 @@ def test_restore_from_s3():
         site.as_you("rclone -q copy s3:lethe-backups bucket")
         equal(found_in(site.path("bucket"), [text for _, text in chat.seen()["team"]]), [], "readable messages")
 
-        chat.erase("ann")
+        chat.certify(chat.erase("ann"))
         chat.lose(site.nodes)
         count = count_commands(commands_of("restore.md"))
         check(count <= 8, f"the guide has {count} commands")
@@ -206,10 +218,18 @@ def test_restore_from_s3():
             for node in site.nodes:
                 equal(found_in(node.directory, secrets), [], f"the secrets on {node.name}")
 
-            equal(found_in(chat.site.folder, chat.erased), chat.erased, "what the restore has brought back")
-            chat.erase("ann")
+            equal(chat.stored(), chat.seen(), "what the restore has brought back")
             step(2)
+
+            # Certificates wait until all nodes have shown that their old data is gone.
+            job = chat.erase("nobody")
+            for replaced in ({"{1,2,3}": "{1,2}"}, {"db{1,2,3}.example.org": "db1.example.org root@db9.example.org"}):
+                check("confirm-erased" in chat.refused(3, replaced), "the script names no way out")
+            check("--erase-old" in chat.certify(job, 409)["detail"], "the refusal names no cure")
+            for command in ("status", "erasure list"):
+                check("--erase-old" in site.as_you(f"lethectl {command}"), f"{command} names no cure")
             step(3)
+            chat.certify(job)
 
         equal(found_in(chat.site.folder, chat.erased), [], "the erased texts in files")
         equal(set(site.as_you("rclone -q lsf s3:lethe-backups").split()) & set(old_files), set(), "the old backups")

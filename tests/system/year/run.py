@@ -17,7 +17,7 @@ import time
 
 from tests.lib import BUILD, NEXT, Failure, MissingTool, Runner, Skip, check, elapse, run, tests_in, wait_until
 from tests.lib.daemon import SLOW_ALARMS
-from tests.lib.guides import YOURS, cron_command
+from tests.lib.guides import YOURS, backup_command, cron_command
 from tests.lib.preload import Clocks, asan_options
 from tests.lib.programs import CLIENT_PYTHON
 from tests.system.clients.drivers import need
@@ -60,17 +60,21 @@ class Cron:
     name = "cron"
 
     def __init__(self, life):
-        self.life, self.command = life, localized(cron_command("back-up.md"))
+        self.life = life
 
     def run(self, flags="", may_fail=False):
-        run([*self.life.site.shell_on(YOURS), "-c", f"{self.command} {flags}"], LIMIT_S, may_fail)
+        run([*self.life.site.shell_on(YOURS), "-c", f"{localized(backup_command())} {flags}"], LIMIT_S, may_fail)
+
+    def run_if_due(self, may_fail):
+        """Thread: any."""
+        run([*self.life.site.shell_on(YOURS), "-c", localized(cron_command("back-up.md"))], LIMIT_S, may_fail)
 
     def work(self, has_ended):
         """A run may fail while a fault lasts. The operator then repeats the full backup."""
         may_fail, before = bool(self.life.event), self.life.auditor.full_backups()[-1]
-        self.run(may_fail=may_fail)
+        self.run_if_due(may_fail)
         while not has_ended(2):
-            self.run(may_fail=may_fail)
+            self.run_if_due(may_fail)
         if self.life.auditor.full_backups()[-1] == before:
             check(may_fail, "the schedule has made no full backup today")
             wait_until(lambda: self.run("--full") or True, LIMIT_S, "a backup succeeds", 1, Failure)

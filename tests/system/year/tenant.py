@@ -658,6 +658,8 @@ class Tenant:
         def has_certificates():
             self.update_index()  # a job waits for its consumers
             self.fetch_certificates()
+            if self.erasures:
+                self.life.cron.run_if_due(may_fail=bool(self.life.event))
             return not self.erasures
 
         wait_until(
