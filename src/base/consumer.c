@@ -64,19 +64,28 @@ static void state_fields(struct codec *codec, struct consumer_state *state)
 
 void consumers_fields(struct codec *codec, struct consumers *consumers)
 {
-    CODEC_NUMBERS(codec, &consumers->run_after, &consumers->run_last);
+    /* The form of feature level 1 begins with run_after. A number that is no log index says that `outside` precedes it. */
+    const uint64_t outside_follows = UINT64_MAX;
+    uint64_t first = 0;
+    if (!codec_is_reading(codec))
+        first = outside_is_empty(&consumers->outside) ? consumers->run_after : outside_follows;
+    CODEC_NUMBERS(codec, &first);
+
+    if (first == outside_follows) {
+        outside_fields(codec, &consumers->outside);
+        codec_check(codec, !outside_is_empty(&consumers->outside));
+        CODEC_NUMBERS(codec, &consumers->run_after);
+    } else if (codec_is_reading(codec)) {
+        consumers->run_after = first;
+        consumers->outside = (struct outside){0};
+    }
+
+    CODEC_NUMBERS(codec, &consumers->run_last);
     CODEC_ARRAY(codec, consumers->items, consumers->count, CONSUMERS_MAX, state_fields);
 
     /* The names must ascend, so that none comes twice. */
     for (uint32_t i = 1; i < consumers->count; i++)
         codec_check(codec, bytes_compare(consumers->items[i - 1].stated.name, consumers->items[i].stated.name) < 0);
-
-    /* Without a schedule and old data, the form is that of feature level 1. */
-    bool has_outside = codec_is_reading(codec) ? reader_left(&codec->in) > 0 : !outside_is_empty(&consumers->outside);
-    if (has_outside) {
-        outside_fields(codec, &consumers->outside);
-        codec_check(codec, !outside_is_empty(&consumers->outside));
-    }
 }
 
 struct selection consumer_filter(const struct consumer *consumer)

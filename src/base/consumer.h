@@ -70,7 +70,7 @@ MUST_USE enum err consumer_check_name(struct bytes name, struct why *why);
 MUST_USE enum err consumer_check(const struct consumer *consumer, struct why *why);
 /* Decoding fails if the consumer is invalid. */
 void consumer_fields(struct codec *codec, struct consumer *consumer);
-/* Decoding fails if one of the consumers is invalid. Nothing may follow these fields. */
+/* Decoding fails if one of the consumers is invalid. */
 void consumers_fields(struct codec *codec, struct consumers *consumers);
 
 /* Returns the consumer's filter as a selection, which borrows from the consumer. */

@@ -12,8 +12,8 @@ OTHER_NAMES = {"from_seq", "to_seq", "through_seq", "type", "prefix", "timeout",
 # Every fixed part of a path. A verb belongs after a colon, and not in this list.
 NOUNS = set(
     "v1 admin alarms backup blocks certificate changes channels checks cluster compactions config consumers delete-log"
-    " deletes erasures holds jobs leaders livez local log marks messages metrics nodes openapi.json placement"
-    " readyz retention slots upgrade version".split()
+    " deletes erasures holds jobs leaders livez local log marks messages metrics nodes old-data openapi.json"
+    " placement readyz retention slots upgrade version".split()
 )
 ANY_TYPE = ("payload", "", "stream_v2", "include_event_meta", "event_summary_mode")  # the last three are ignored
 # The only names whose type depends on their object.
@@ -27,7 +27,7 @@ OTHER_INTEGERS = set(
     "channel_type feature_level from id keep last leader member newest node replaces revision served_by"
     " slot status term to".split() + ["red_dot", "setting"]  # the names of WuKongIM
 )
-NO_COUNT = r"(\w+_)?(at|bytes|floor|index|ms|number|seq|timestamp|version)|\w+_(before|after)|max_\w+"
+NO_COUNT = r"(\w+_)?(at|bytes|days|floor|index|ms|number|seq|timestamp|version)|\w+_(before|after)|max_\w+"
 
 
 def operations(contract):

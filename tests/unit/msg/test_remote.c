@@ -585,7 +585,8 @@ static struct msg_answer whole_answer(void)
     static struct consumer_state consumer = {
         .stated = {.name = {(const uint8_t *)"search", 6}, .cluster = 5, .indexes = numbers, .slots_count = 2},
         .since_index = 3};
-    answer.consumers = (struct consumers){&consumer, 1, 8, 9};
+    answer.consumers =
+        (struct consumers){&consumer, 1, 8, 9, .outside = {.has_schedule = true, .saved = {5, numbers, 2}}};
     answer.blocks = (struct msg_blocks){names, 1, true};
     answer.lags = (struct msg_lags){numbers, 2, 9};
     static const struct mark mark = {{1, 2}, {{3, 4}, {6, 7}}, 2, {[3] = 8}};
