@@ -89,6 +89,8 @@ static enum err read_mark(const struct marks_reader *reader, struct hash128 id, 
     enum err err = store_get_mark(reader->store, reader->snapshot, id, ret);
     if (err == ERR_NOT_FOUND)
         *ret = (struct row_mark){0};
+    if (err == OK && ret->log_index <= reader->after_index)
+        ret->mark.times_count = 0;
     return err == ERR_NOT_FOUND ? OK : err;
 }
 

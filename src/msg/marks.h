@@ -20,6 +20,7 @@ struct marks_reader {
     const struct store_snapshot *snapshot; /* borrowed; NULL: the newest rows, which must not change meanwhile */
     uint64_t keys[MARK_KEYS_MAX];          /* the cluster's own, and those of imported marks */
     uint32_t keys_count;                   /* 0: there are no marks */
+    uint64_t after_index;                  /* marks that were last written up to this log index cover nothing */
     struct map *roots;                     /* owned; a cache: key and user -> struct mark, in `arena` */
     struct arena arena;                    /* owned */
 };

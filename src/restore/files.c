@@ -30,6 +30,17 @@ static char *path_in(const char *dir, const char *name)
     return path;
 }
 
+/* Returns a path without its last part: "." for "name", and "/" for "/name". The caller frees the result. */
+static char *parent_of(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    if (slash == NULL)
+        return alloc_string(".");
+    if (slash == path)
+        return alloc_string("/");
+    return alloc_string_len(path, (size_t)(slash - path));
+}
+
 /* Returns the error for errno, with the text "cannot ACTION 'PATH'". */
 static enum err system_error(const char *action, const char *path, struct why *why)
 {
@@ -147,6 +158,24 @@ static bool is_backup_name(const char *name)
     return name[0] != '.' && (has_suffix(name, ".full") || has_suffix(name, ".diff"));
 }
 
+static bool is_later_name(const char *name)
+{
+    return has_suffix(name, ".full.later") || has_suffix(name, ".diff.later");
+}
+
+/* Whether this file is among the later backups already, perhaps under another path. */
+static bool has_later_backup(const struct restore_sources *sources, const char *path)
+{
+    struct stat wanted, added;
+    if (stat(path, &wanted) != 0)
+        return false;
+    for (const struct restore_source *one = sources->items; one < sources->items + sources->count; one++)
+        if (one->is_later && fstat(one->fd, &added) == 0 && added.st_dev == wanted.st_dev &&
+            added.st_ino == wanted.st_ino)
+            return true;
+    return false;
+}
+
 static void warn_left_out(const struct restore_sources *sources, const char *path, const char *cause)
 {
     struct buf text = BUF_INIT;
@@ -183,7 +212,7 @@ static enum err check_usable(int fd, struct why *why)
 }
 
 /* Adds a backup file that was found in a folder to the sources. An unusable file is skipped with a warning if a newer
- * backup of the same kind (full or differential) was usable. Otherwise it is an error.
+ * backup of the same kind (full, differential or later) was usable. Otherwise it is an error.
  *
  * The caller passes the files newest first, with one flag *has_found_usable for each kind. This function sets the flag
  * if this file is usable. */
@@ -199,7 +228,9 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
 
     if (err == OK) {
         char *name = alloc_string(path); /* found_path owns it, and marks the file as found in a folder */
-        return add_source(sources, (struct restore_source){.name = name, .fd = fd, .found_path = name}, why);
+        const struct restore_source source = {
+            .name = name, .fd = fd, .found_path = name, .is_later = is_later_name(name)};
+        return add_source(sources, source, why);
     }
 
     if (fd >= 0)
@@ -207,11 +238,61 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
 
     /* Without the newest backup, the restore would bring back outdated data, so the user must decide. An older unusable
      * backup needs only a warning. */
+    if (!*has_found_usable && is_later_name(path))
+        return why_set(why, err,
+                       "'%s': %s. Only this backup may know the latest erasures: make a new one, and fetch again", path,
+                       fault.text);
     if (!*has_found_usable)
-        return why_set(why, err, "'%s': %s. It may be the newest backup. To restore without it, move it elsewhere",
-                       path, fault.text);
+        return why_set(
+            why, err,
+            "'%s': %s. It may be the newest backup. To restore without it and its erasures, move it elsewhere", path,
+            fault.text);
     warn_left_out(sources, path, fault.text);
     return OK;
+}
+
+/* Adds the later backups among the sorted `names` of the folder `dir`. Fails if some may not have arrived. */
+static enum err add_later_backups(struct restore_sources *sources, const char *dir, const struct file_names *names,
+                                  struct why *why)
+{
+    for (size_t i = 0; i < names->count; i++)
+        if (strcmp(names->items[i], "fetch-unfinished") == 0)
+            return why_set(why, ERR_UNREADY,
+                           "'backup fetch' has not finished '%s', which may lack later erasures: fetch again", dir);
+
+    bool has_usable = false;
+    enum err err = OK;
+    for (size_t i = names->count; err == OK && !sources->with_erased && i-- > 0;) {
+        if (!is_later_name(names->items[i]))
+            continue;
+        char *path = path_in(dir, names->items[i]);
+        if (has_later_backup(sources, path))
+            has_usable = true;
+        else
+            err = add_backup(sources, path, &has_usable, why);
+        free(path);
+    }
+    return err;
+}
+
+/* Adds the later backups in the folder of a file, so that naming the files one by one does not lose their erasures. */
+static enum err add_later_backups_beside(struct restore_sources *sources, const char *path, struct why *why)
+{
+    struct file_names names = {0};
+    struct why fault = {0};
+    char *dir = parent_of(path);
+    enum err err = file_list(dir, &names, &fault);
+    if (err == OK) {
+        err = add_later_backups(sources, dir, &names, why);
+    } else if (is_later_name(path)) {
+        why_set(why, err, "%s", fault.text);
+    } else {
+        warn_left_out(sources, dir, "it cannot be listed, to look for files named *.later");
+        err = OK;
+    }
+    file_names_done(&names);
+    free(dir);
+    return err;
 }
 
 /* Adds the backups in the folder `dir` to the sources. `names` are the folder's files, sorted. Warns about each file
@@ -226,7 +307,7 @@ static enum err add_backups(struct restore_sources *sources, const char *dir, co
     for (size_t i = names->count; err == OK && i-- > 0;) {
         const char *name = names->items[i];
         char *path = path_in(dir, name);
-        bool skips_silently = is_data_dir || name[0] == '.' || has_suffix(name, ".manifest");
+        bool skips_silently = is_data_dir || name[0] == '.' || has_suffix(name, ".manifest") || is_later_name(name);
         if (is_backup_name(name)) {
             bool *has_found_usable = has_suffix(name, ".full") ? &has_usable_full : &has_usable_differential;
             err = add_backup(sources, path, has_found_usable, why);
@@ -252,6 +333,8 @@ static enum err add_directory(struct restore_sources *sources, const char *dir, 
         has_backups |= is_backup_name(names.items[i]);
     }
 
+    if (err == OK)
+        err = add_later_backups(sources, dir, &names, why);
     if (err == OK && !is_data_dir && !has_backups)
         err = why_set(why, ERR_NOT_FOUND, "'%s' has neither the data of a node nor files named *.full or *.diff", dir);
     if (err == OK && is_data_dir) {
@@ -274,9 +357,14 @@ enum err restore_add_sources(struct restore_sources *sources, const char *path, 
     if (!is_stdin && stat(path, &status) == 0 && S_ISDIR(status.st_mode))
         return add_directory(sources, path, why);
 
+    if (is_later_name(path))
+        return access(path, F_OK) == 0 ? add_later_backups_beside(sources, path, why) : system_error("read", path, why);
+
     struct restore_source source = {.name = is_stdin ? "standard input" : path};
     source.fd = is_stdin ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
-    return source.fd >= 0 ? add_source(sources, source, why) : system_error("read", source.name, why);
+    enum err err = source.fd >= 0 ? add_source(sources, source, why) : system_error("read", source.name, why);
+    bool is_fetched = has_suffix(path, ".full") || has_suffix(path, ".diff");
+    return err == OK && is_fetched ? add_later_backups_beside(sources, path, why) : err;
 }
 
 /* ---- the new data directory ------------------------------------------------------------------------ */
@@ -306,17 +394,6 @@ enum err restore_check_dir(const char *dir, struct why *why)
 
     file_names_done(&names);
     return err == ERR_NOT_FOUND ? OK : err;
-}
-
-/* Returns a path without its last part: "." for "name", and "/" for "/name". The caller frees the result. */
-static char *parent_of(const char *path)
-{
-    const char *slash = strrchr(path, '/');
-    if (slash == NULL)
-        return alloc_string(".");
-    if (slash == path)
-        return alloc_string("/");
-    return alloc_string_len(path, (size_t)(slash - path));
 }
 
 /* Walks up the path site->dir to the first directory that exists, and sets two fields:
@@ -495,6 +572,7 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     int lock_fd = -1;
     site.scratch[0] = path_in(site.unfinished, "scratch");
     site.scratch[1] = path_in(site.unfinished, "inner-scratch");
+    site.scratch[2] = path_in(site.unfinished, "innermost-scratch");
 
     enum err err = find_existing_parent(&site, why);
     if (err == OK)
@@ -516,8 +594,8 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     if (lock_fd >= 0)
         (void)close(lock_fd);
     free(site.unfinished);
-    free(site.scratch[0]);
-    free(site.scratch[1]);
+    for (size_t i = 0; i < ARRAY_LEN(site.scratch); i++)
+        free(site.scratch[i]);
     free(site.top_new_dir);
     return err;
 }

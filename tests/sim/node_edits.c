@@ -70,7 +70,8 @@ bool witness_apply_edit(struct witness *witness, slot_id slot, uint64_t index, c
         message->edits = arena_grow(&witness->arena, message->edits, message->edits_count, &message->edits_capacity,
                                     sizeof(*message->edits));
     message->edits[message->edits_count++] =
-        (struct witness_text){index, result->version, result->edited_ms, arena_copy(&witness->arena, edit->payload)};
+        (struct witness_text){index, result->version, result->edited_ms, arena_copy(&witness->arena, edit->payload),
+                              .erases = (command->flags & COMMAND_ERASE) != 0};
     tally_add(events, result->version == 2 ? "EDITED" : "EDITED_AGAIN", 1);
     return true;
 }

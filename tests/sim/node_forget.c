@@ -46,6 +46,9 @@ bool witness_apply_forget(struct witness *witness, slot_id slot, uint64_t index,
     for (uint64_t i = 0; i < channel->last_seq; i++)
         if (channel->messages[i].forget_index == 0)
             channel->messages[i].forget_index = index;
+    for (uint64_t i = 0; command->origin.erases && i < channel->last_seq; i++)
+        if (channel->messages[i].erase_index == 0)
+            channel->messages[i].erase_index = index;
     channel->forget_index = index;
     channel->row_index = channel->last_timestamp_ms = 0;
     channel->limits = (struct command_limits){0};

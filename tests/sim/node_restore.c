@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Backups at any moment, and restores from them and from the disks of nodes. The result is built in memory and compared
- * with the witness (I42). The simulated cluster is not changed. tests/unit/restore has a more exact model; here the disks
+ * with the witness (I42, I130). The simulated cluster is not changed. tests/unit/restore has a more exact model; here the disks
  * are those that real crashes, installs and changes of members leave. */
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "memdisk_internal.h"
 #include "memrestore.h"
+#include "msg/marks.h"
 #include "node_witness.h"
 #include "restore/replica.h"
 
@@ -21,6 +22,7 @@ struct backups {
         uint64_t since[WORLD_SLOTS_MAX];
     } items[BACKUPS_MAX];
     uint32_t count;
+    uint32_t older_restores;
 };
 
 void backups_free(struct sim *sim)
@@ -92,8 +94,27 @@ static bool add_slot(struct machine *machine, slot_id slot, struct backup *backu
     return err == OK;
 }
 
-/* backup [N], differential [N]: takes each slot from node N, or from the next node that has it. A differential backup
- * continues the last full one, if there is one. */
+/* Takes each slot from the node `first`, or from the next node that has it. A differential backup continues the last
+ * full one, if there is one. Returns false if no node has a slot. */
+static bool make_backup(struct world *world, uint64_t first, bool is_differential, struct backup *ret)
+{
+    const struct backups *backups = world->sim->backups;
+    *ret = (struct backup){.is_differential = is_differential};
+    for (uint32_t i = 0; is_differential && i < backups->count; i++)
+        for (slot_id slot = 0; !backups->items[i].is_differential && slot < world->slots; slot++)
+            ret->since[slot] = backups->items[i].slots[slot].index;
+    bool is_whole = true;
+    for (slot_id slot = 0; is_whole && slot < world->slots; slot++) {
+        is_whole = false;
+        for (node_id i = 0; !is_whole && i < world->nodes; i++)
+            is_whole = add_slot(&world->machines[(first - 1 + i) % world->nodes + 1], slot, ret);
+    }
+    if (!is_whole)
+        buf_done(&ret->bytes);
+    return is_whole;
+}
+
+/* backup [N], differential [N] */
 static enum step take_backup(struct world *world, const struct words *words, bool is_differential)
 {
     uint64_t first = 1;
@@ -102,21 +123,11 @@ static enum step take_backup(struct world *world, const struct words *words, boo
     if (world->sim->backups == NULL)
         world->sim->backups = alloc_zero(sizeof(*world->sim->backups));
     struct backups *backups = world->sim->backups;
-    struct backup backup = {.is_differential = is_differential};
-    for (uint32_t i = 0; is_differential && i < backups->count; i++)
-        for (slot_id slot = 0; !backups->items[i].is_differential && slot < world->slots; slot++)
-            backup.since[slot] = backups->items[i].slots[slot].index;
-    bool is_whole = backups->count < BACKUPS_MAX;
-    for (slot_id slot = 0; is_whole && slot < world->slots; slot++) {
-        is_whole = false;
-        for (node_id i = 0; !is_whole && i < world->nodes; i++)
-            is_whole = add_slot(&world->machines[(first - 1 + i) % world->nodes + 1], slot, &backup);
-    }
-    if (is_whole)
-        backups->items[backups->count++] = backup;
-    else
-        buf_done(&backup.bytes);
-    return is_whole ? STEP_OK : STEP_NOTHING;
+    struct backup backup;
+    if (backups->count == BACKUPS_MAX || !make_backup(world, first, is_differential, &backup))
+        return STEP_NOTHING;
+    backups->items[backups->count++] = backup;
+    return STEP_OK;
 }
 
 enum step verb_backup(struct world *world, const struct words *words)
@@ -271,7 +282,159 @@ static void restore_and_check(struct world *world, const struct restore_source *
     memrestore_done(&restore);
 }
 
-/* restore [N,..]: from all backups so far, and from the disks of these nodes as they are now. */
+/* ---- an older backup with the later ones (I130) ---------------------------------------------------- */
+
+/* How far the older and the later backups have a slot. */
+struct span {
+    slot_id slot;
+    uint64_t older, newest;
+};
+
+static uint64_t end_index_of(const struct witness_slot *slot, size_t job)
+{
+    for (uint32_t i = 0; i < slot->erasures_count; i++)
+        if (slot->erasures[i].channel == NULL && slot->erasures[i].job == job)
+            return slot->erasures[i].log_index;
+    return UINT64_MAX;
+}
+
+/* Whether an erasure that the newest backup knows covers the message, as the older backup has it. */
+static bool is_erased(const struct witness_slot *slot, struct span span, struct channel channel,
+                      const struct witness_message *message)
+{
+    bool ret = message->erase_index != 0 && message->erase_index <= span.newest;
+    for (const struct witness_text *edit = message->edits; edit != message->edits + message->edits_count; edit++)
+        ret |= edit->erases && edit->index > span.older && edit->index <= span.newest;
+
+    /* A hold can keep a message from a job that has ended. */
+    bool is_deleted = message->delete_index != 0 && message->delete_index <= span.newest;
+    for (size_t i = 0; i < slot->jobs_count; i++) {
+        uint64_t end_index = end_index_of(slot, i);
+        ret |= slot->jobs[i].erases && slot->jobs[i].fence <= span.newest && end_index > span.older &&
+               (is_deleted || end_index > span.newest) && witness_job_covers(&slot->jobs[i], channel, message);
+    }
+    return ret;
+}
+
+/* Marks go by time, so they also cover a message that a hold has kept, or that was stored late with an earlier time. */
+static bool is_marked(const struct witness *witness, struct marks_reader *marks, struct channel channel,
+                      const struct witness_message *message)
+{
+    bool is_selected = false;
+    for (size_t i = 0; i < witness->slots[0].jobs_count; i++) {
+        struct witness_job job = witness->slots[0].jobs[i];
+        job.fence = UINT64_MAX;
+        is_selected |= job.erases && witness_job_covers(&job, channel, message);
+    }
+    const struct msg_written written = {.channel = channel, .from_uid = message->from_uid, .time_ms = 0};
+    enum msg_erased erased = MSG_NOT_ERASED;
+    return is_selected && marks_cover(marks, &written, &erased, NULL) == OK && erased != MSG_NOT_ERASED;
+}
+
+/* Returns how many messages of the channel are missing although no erasure covers them. */
+static uint64_t check_older_channel(struct world *world, struct msg *msg, struct marks_reader *marks, struct span span,
+                                    const struct witness_channel *want)
+{
+    struct witness *witness = world->sim->witness;
+    struct arena arena;
+    struct msg_page page;
+    uint64_t ret = 0;
+    arena_init(&arena);
+    enum err err =
+        msg_get_page(msg, &(struct msg_page_query){want->name, .limit = MSG_PAGE_MAX_MESSAGES}, &arena, &page, NULL);
+    assert(err == OK && !page.more);
+    for (uint64_t seq = 1, at = 0; seq <= want->last_seq; seq++) {
+        const struct witness_message *message = &want->messages[seq - 1];
+        struct witness_text text = witness_text(message, span.older);
+        bool is_shown = at < page.messages_count && page.messages[at].seq == seq;
+        bool was_there =
+            message->append_index <= span.older && (message->delete_index == 0 || message->delete_index > span.older);
+        bool erased = is_erased(&witness->slots[span.slot], span, want->name, message);
+        bool is_deleted = message->delete_index != 0 && message->delete_index <= span.newest;
+        bool is_gone = is_deleted || witness_text(message, span.newest).version > text.version;
+
+        const char *fault = NULL;
+        if (is_shown && (erased || !was_there))
+            fault = erased ? "shows the erased" : "shows the deleted";
+        else if (is_shown && !witness_text_fits(text, &page.messages[at].body))
+            fault = "shows another text of";
+        else if (!is_shown && was_there && !erased && !is_gone)
+            fault = "lacks";
+        if (fault != NULL)
+            world_fail(world, "I130: the restore of an older backup %s seq %llu of '%c' in slot %u", fault, LLU(seq),
+                       want->name.id.data[0], span.slot);
+        ret += !is_shown && was_there && !erased && !(is_deleted && is_marked(witness, marks, want->name, message));
+        at += is_shown;
+        tally_add(&world->sim->events, "OLDER_ERASED", was_there && erased);
+        tally_add(&world->sim->events, "OLDER_RETURNED", is_shown && is_gone);
+    }
+    arena_done(&arena);
+    return ret;
+}
+
+static void check_older(struct world *world, const struct memrestore *restore, const struct span *spans)
+{
+    const struct msg_left_out *left_out = &restore->report.left_out;
+    const struct witness *witness = world->sim->witness;
+    struct msg *msg = memrestore_msg(restore->store);
+    struct marks_reader marks;
+    enum err err = marks_reader_init(&marks, restore->store, NULL, NULL);
+    assert(err == OK);
+
+    uint64_t missing = 0;
+    bool has_floor_passed = false;
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        has_floor_passed |= witness->slots[slot].requested_floor > spans[slot].older;
+        for (uint32_t i = 0; i < witness->slots[slot].channels_count; i++)
+            missing += check_older_channel(world, msg, &marks, spans[slot], &witness->slots[slot].channels[i]);
+    }
+    if (missing > left_out->maybe_erased + left_out->unknown || (left_out->unknown > 0 && !has_floor_passed))
+        world_fail(world, "I130: the restore of an older backup lacks %llu deleted messages that no erasure covers",
+                   LLU(MAX(missing, left_out->unknown)));
+    marks_reader_done(&marks);
+
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        for (uint32_t i = 0; i < witness->slots[slot].channels_count; i++)
+            check_next_seq(world, restore->store, msg, slot, &witness->slots[slot].channels[i]);
+    msg_free(msg);
+}
+
+/* Restores the first backups, each time one more. The others, and a new differential one, are the later backups. */
+static void restore_older(struct world *world)
+{
+    struct backups *backups = world->sim->backups;
+    struct backup newest;
+    if (backups == NULL || backups->count == 0 || !make_backup(world, /* first */ 1, true, &newest))
+        return;
+
+    struct restore_source sources[BACKUPS_MAX + 1];
+    struct span spans[WORLD_SLOTS_MAX] = {0};
+    uint32_t last_older = backups->older_restores++ % backups->count;
+    for (uint32_t i = 0; i <= backups->count; i++) {
+        const struct backup *backup = i < backups->count ? &backups->items[i] : &newest;
+        sources[i] = memrestore_file("a backup", buf_bytes(&backup->bytes));
+        sources[i].is_later = i > last_older;
+        for (slot_id slot = 0; slot < world->slots; slot++) {
+            uint64_t *index = sources[i].is_later ? &spans[slot].newest : &spans[slot].older;
+            *index = MAX(*index, backup->slots[slot].index);
+            spans[slot].slot = slot;
+        }
+    }
+
+    const struct restore_target target = {1, world_true_ms(world), RESTORE_SEQ_MARGIN};
+    struct memrestore restore;
+    if (memrestore_run(sources, backups->count + 1, &target, &restore) == OK)
+        check_older(world, &restore, spans);
+    else
+        world_fail(world, "I130: the restore of an older backup failed: %s", restore.why.text);
+    memrestore_done(&restore);
+    for (uint32_t i = 0; i <= backups->count; i++)
+        restore_close_source(&sources[i]);
+    buf_done(&newest.bytes);
+}
+
+/* restore [N,..]: from all backups so far, and from the disks of these nodes as they are now. Then from an older
+ * backup. */
 enum step verb_restore(struct world *world, const struct words *words)
 {
     const struct backups *backups = world->sim->backups;
@@ -297,5 +460,6 @@ enum step verb_restore(struct world *world, const struct words *words)
         restore_close_source(&sources[i]);
     for (uint32_t i = 0; i < copies_count; i++)
         memdisk_free(copies[i].disk);
+    restore_older(world);
     return count > 0 ? STEP_OK : STEP_NOTHING;
 }

@@ -13,11 +13,13 @@
 struct witness_text {
     uint64_t index, version, edited_ms; /* index: of the entry that stored it */
     struct bytes payload;
+    bool erases; /* the edit that stored it */
 };
 
 struct witness_message {
     uint64_t append_index, delete_index; /* delete_index 0: not deleted */
     uint64_t forget_index;               /* when its channel was forgotten; 0: never */
+    uint64_t erase_index;                /* of the first erasure whose delete record has its seq; 0: none */
     bool has_expired;                    /* retention has deleted it */
     bool has_original_time, is_hole;     /* a hole is deleted by the entry that appends it */
     uint64_t covered_index;              /* of a hole: the first delete whose ranges have it; 0: none */

@@ -363,6 +363,43 @@ def test_saves_for_erasures():
 
 
 test_overtaken_in_a_folder, test_overtaken_at_a_remote = in_both_places(overtaken)
+
+
+def older_backup(site):
+    """fetch --before adds the newest backups, whose erasures hold; a fetch that fails leaves nothing to restore"""
+
+    def refusal():
+        code, _, err = run(
+            [LETHED, "restore", "--from", site.sources, "--data-dir", site.folder / "no", "-y"], 60, True
+        )
+        equal(code, 1, err)
+        return err
+
+    for text in ("returns", "erased first", "erased last"):
+        site.send(text)
+    site.save()
+    site.node.insist("POST", ROOM + "/deletes", {"keep": 0}, expect=200)
+    site.node.insist("DELETE", ROOM + "/messages/2?erase=1")
+    site.at(1).save("--full")
+    site.node.insist("DELETE", ROOM + "/messages/3?erase=1")
+    site.at(1, 4).save()
+
+    before = ("--before", "2030-01-01 12:00 UTC")
+    site.fetch(*before)
+    equal([name.partition(".")[2] for name in sorted(os.listdir(site.sources))], ["full", "full.later", "diff.later"])
+    equal(site.restored(), ["returns"])
+    equal(site.restored("--with-erased"), ["returns", "erased first", "erased last"])
+
+    with site.broken("lethectl", '"backup verify "*.full\\ *', 'kill -TERM "$PPID"'):
+        site.fetch(*before, error="")
+    check("has not finished" in refusal(), "an interrupted fetch is restored")
+
+    (site.place / site.names(".diff")[-1]).write_bytes(b"damaged")
+    check("an erasure that only" in site.fetch(*before), "fetch hides that an erasure may be lost")
+    check("may know the latest erasures" in refusal(), "the newest backup is skipped")
+
+
+test_older_backup_in_a_folder, test_older_backup_at_a_remote = in_both_places(older_backup)
 test_full_is_due_in_a_folder, test_full_is_due_at_a_remote = in_both_places(full_is_due)
 test_trouble_in_a_folder, test_trouble_at_a_remote = in_both_places(live_through_trouble)
 test_replace_in_a_folder, test_replace_at_a_remote = in_both_places(replace)

@@ -86,6 +86,7 @@ def test_the_result_is_the_cluster_without_the_mistake():
 def test_bad_input_is_refused():
     record = text_of([record_of("a", 1, 1)])
     good = {"cluster": text_of([HOLE]), "backup": text_of([MESSAGE]), "delete_log": record, "mistake": record}
+    equal(merge(**good)[0], 0)
     equal(merge(erased_users="", **good)[0], 0)
     for wrong, error in (
         ({"delete_log": ""}, "lacks the delete"),
@@ -94,8 +95,19 @@ def test_bad_input_is_refused():
         ({"mistake": good["backup"]}, "wrong kind"),
         ({"backup": ""}, "0 of 1"),
     ):
-        code, _, err = merge(erased_users="", **good | wrong)
+        code, _, err = merge(**good | wrong)
         check(code == 1 and error in err, f"{wrong}: {code} {err}")
+
+
+def test_the_settings_of_the_cluster_pass():
+    """the import needs the cluster's marks and blocks, to leave out what was erased after the fetch"""
+    record, settings = text_of([record_of("a", 1, 1)]), [
+        {"erasures": {"marks": "AA=="}},
+        {"block": {"from_uid": "ann"}},
+    ]
+    backup = text_of([{"block": {"from_uid": "lifted"}}, MESSAGE])
+    code, out, err = merge(cluster=text_of([*settings, HOLE]), backup=backup, delete_log=record, mistake=record)
+    equal((code, list(map(json.loads, out.splitlines()))), (0, [*settings, MESSAGE]), err)
 
 
 def test_no_editor_hides_an_erased_user():

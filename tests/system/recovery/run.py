@@ -379,7 +379,6 @@ def make_mistake(chat, rooms):
     return {
         MISTAKE_TIME: began,
         "--operator cleanup": "--reason cleanup",
-        "lethectl delete-log list --inc": "echo ann >erased.txt\nlethectl delete-log list --inc",
         "--hold reading": "--hold reading --accept-missing-slots",
         ":5002": f":{site.machines[-1].port}",
     }

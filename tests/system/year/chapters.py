@@ -2,7 +2,6 @@
 """The large events in the life of the cluster. The operator follows the guides. Each takes one day or more."""
 import json
 import os
-import shlex
 import shutil
 import ssl
 import time
@@ -306,7 +305,6 @@ def wrong_delete(life):
     replaced = {
         "2030-01-31 14:20 UTC": began,
         "--operator cleanup --since -2d -o ndjson": f"{room.channel} -o ndjson | grep '\"{mistake}\"'",
-        "lethectl delete-log list --inc": f"echo {shlex.quote(leaver)} >erased.txt\nlethectl delete-log list --inc",
         "export 2/team": f"export {room.channel}",
         "lethectl import merged.ndjson --channel 2/team-restored": "mkdir result && mv merged.ndjson result",
         ":5002": f":{free_port()}",

@@ -236,10 +236,57 @@ START_TEST(a_folder_with_two_clusters_is_refused)
 }
 END_TEST
 
+/* Leaves the folder as 'backup fetch --before' does, after an erasure of the message in slot 0. */
+static void fetch_before_an_erasure(void)
+{
+    begin();
+    send_everywhere(10);
+    back_up("1.full");
+    const struct command_delete all = {past_channel(past, "room", 0), &(struct range){1, 1}, .ranges_count = 1};
+    ck_assert(past_apply(past, 0, (struct command){COMMAND_DELETE, COMMAND_ERASE, .delete_ = all}).deleted.logged);
+    back_up("2.diff.later");
+}
+
+START_TEST(later_backups_count_however_the_files_are_named)
+{
+    static const char *const names[][2] = {{""}, {"1.full"}, {"1.full", "2.diff.later"}, {"2.diff.later", "1.full"}};
+    fetch_before_an_erasure();
+    for (size_t i = 0; i < 2 * ARRAY_LEN(names); i++) {
+        sources.with_erased = i % 2 == 1;
+        for (size_t k = 0; k < 2 && names[i / 2][k] != NULL; k++)
+            ck_assert_ok(restore_add_sources(&sources, path_of(names[i / 2][k]), why));
+        ck_assert_uint_eq(sources.count, sources.with_erased ? 1 : 2);
+
+        const struct restore_target target = {1, past->time_ms, MARGIN};
+        memrestore_done(&result);
+        ck_assert_int_eq(memrestore_run(sources.items, sources.count, &target, &result), OK);
+        ck_assert_uint_eq(result.report.messages, sources.with_erased ? SLOTS : SLOTS - 1);
+        restore_sources_done(&sources);
+    }
+    ck_assert_uint_eq(left_out.len, 0);
+    end();
+}
+END_TEST
+
+START_TEST(a_folder_that_may_lack_later_erasures_is_refused)
+{
+    static const char *const names[] = {"3.diff.later", "fetch-unfinished"};
+    fetch_before_an_erasure();
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        put_file(names[i], BYTES_NONE);
+        ck_assert_int_ne(restore(), OK);
+        ck_assert_ptr_nonnull(strstr(result.why.text, "fetch again"));
+        ck_assert_int_eq(unlink(path_of(names[i])), 0);
+    }
+    end();
+}
+END_TEST
+
 Suite *suite_folder(void)
 {
     return UNIT_SUITE(
         "folder", 60, a_folder_may_have_a_month_of_backups_and_other_files, unusable_old_files_of_a_folder_get_warnings,
         an_unusable_newest_file_of_a_folder_is_an_error, a_cut_newest_file_of_a_folder_is_a_loss,
-        an_older_file_of_a_folder_supplies_what_a_damaged_one_lacks, a_folder_with_two_clusters_is_refused);
+        an_older_file_of_a_folder_supplies_what_a_damaged_one_lacks, a_folder_with_two_clusters_is_refused,
+        later_backups_count_however_the_files_are_named, a_folder_that_may_lack_later_erasures_is_refused);
 }
