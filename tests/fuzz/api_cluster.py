@@ -195,7 +195,10 @@ class Tenancy(TemporaryCluster):
         return self.fill([(TYPE, name) for name in self.channels(self.generation)], "text", USERS)
 
     def fill_and_erase(self):
-        """Also makes deletes that have a certificate: the admin's requests can remove the records of older ones."""
+        """Also makes deletes that have a certificate: the admin's requests can remove the records of older ones, and
+        start a schedule of backups."""
+        identity = self.ask(self.operator, "GET", "/v1/cluster", None).json["cluster_id"]
+        self.ask(self.operator, "POST", "/v1/admin/backup:end-schedule", {"cluster_id": identity}, None)
         self.fill_inside()
         path = path_of((TYPE, self.channels(self.generation)[0])) + "/deletes"
         for seq in range(1, 6):  # a hold may refuse them

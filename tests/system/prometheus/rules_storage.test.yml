@@ -322,6 +322,12 @@ tests:
         values: '1x70'
       - series: 'lethe_old_data_remains{job="alive",instance="b"}'
         values: '1x30 0x40'
+    promql_expr_test:
+      - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="LetheBackupScheduleDead",job="dead"}', value: 1}
+          - {labels: '{alertname="LetheOldDataRemains",job="dead"}', value: 1}
     alert_rule_test:
       - eval_time: 20m
         alertname: LetheBackupScheduleDead
