@@ -60,6 +60,7 @@ void witness_check_schedule(struct witness *witness, const struct outside *found
         uint64_t got = outside_saved_index(found, /* cluster */ 1, slot);
         uint64_t want = saved_index_of(witness->slots[0].schedule, applied, slot);
         if (got != want)
-            world_fail(witness->world, "I140: backups count up to %llu of slot %u, not %llu", LLU(got), slot, LLU(want));
+            world_fail(witness->world, "I140: backups count up to %llu of slot %u, not %llu", LLU(got), slot,
+                       LLU(want));
     }
 }

@@ -117,6 +117,11 @@ enum err confirmations_compute(struct request *req, const struct confirmable *de
     return err;
 }
 
+bool confirmations_allow_certificate(const struct confirmations *confirmations)
+{
+    return confirmations->is_known && confirmations->is_saved && !confirmations->has_old_data;
+}
+
 void confirmations_set_foreign(struct request *req, struct selection *selection)
 {
     struct consumers consumers = {0};

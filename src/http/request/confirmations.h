@@ -38,10 +38,7 @@ struct confirmations {
 };
 
 /* Returns whether no restore with Lethe's tools can show the messages, so that they may get a certificate. */
-static inline bool confirmations_allow_certificate(const struct confirmations *confirmations)
-{
-    return confirmations->is_known && confirmations->is_saved && !confirmations->has_old_data;
-}
+bool confirmations_allow_certificate(const struct confirmations *confirmations);
 
 /* What a certificate waits for, with the cure */
 #define CONFIRMATIONS_AWAITS_BACKUP                                                                                    \
