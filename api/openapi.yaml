@@ -5645,6 +5645,11 @@ components:
       properties:
         id:
           type: string
+        own_channels_job_id:
+          type: string
+          description: >-
+            Only with `own_prefix`: the second job of the case. The proof of the case has the certificates of both:
+            `{"format":"lethe-case-certificate-1","user":...,"own_channels":...}`.
         salt:
           type: string
           description: >-
@@ -5742,6 +5747,9 @@ components:
           description: >-
             for a delete job: the number of messages deleted so far. A held job that is older than
             `delete_log.retention_days` counts only the slots in which it has left something
+        case_id:
+          type: string
+          description: for the two jobs of an erasure with `own_prefix`. Both have the same one, also in their certificates
         held_message_count:
           type: integer
           format: int64
@@ -6770,6 +6778,22 @@ components:
         all:
           type: boolean
           description: every message of the cluster. It must be true if there is no condition, and only then
+        own_prefix:
+          type: string
+          maxLength: 255
+          description: >-
+            Also matches all that anyone wrote in the user's own channels, whose ids begin so.
+            It needs exactly one user, and no times. It must end with a separator, and
+            have the user's name as a part between `/` or `:`, as `customers/ann/` has.
+          example: customers/ann/
+        own_channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+          description: the type of the own channels. By default, they have `channel_type`, or any type without it
+        force_prefix:
+          type: boolean
+          description: accept an `own_prefix` without the user's name. It must still not end with a letter or a digit
     SelectedDeleteRequest:
       type: object
       description: The members of a `Selector`, and the options of the job.
@@ -6804,6 +6828,23 @@ components:
         all:
           type: boolean
           description: every message of the cluster. It must be true if there is no condition, and only then
+        own_prefix:
+          type: string
+          maxLength: 255
+          description: >-
+            Also erase all that anyone wrote in the user's own channels, whose ids begin so, and forget these channels.
+            That begins two jobs, which make a *case*. It needs `erase`, and gets 409 until an upgrade from 0.1.0 is finalized.
+            It needs exactly one user, and no times. It must end with a separator, and
+            have the user's name as a part between `/` or `:`, as `customers/ann/` has.
+          example: customers/ann/
+        own_channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+          description: the type of the own channels. By default, they have `channel_type`, or any type without it
+        force_prefix:
+          type: boolean
+          description: accept an `own_prefix` without the user's name. It must still not end with a letter or a digit
         forget_channels:
           type: boolean
           description: >-
@@ -6849,6 +6890,20 @@ components:
       required:
       - from_uid
       - blocked
+    ExampleChannels:
+      type: array
+      description: up to 10 of the channels
+      items:
+        type: object
+        properties:
+          channel_type:
+            type: integer
+            format: int64
+          channel_id:
+            type: string
+        required:
+        - channel_type
+        - channel_id
     SelectedCounts:
       type: object
       properties:
@@ -6877,19 +6932,24 @@ components:
           type: boolean
           description: whether new messages of the user are refused; only if the selector names one user, and the token is not limited
         example_channels:
-          type: array
-          description: up to 10 of the channels
-          items:
-            type: object
-            properties:
-              channel_type:
-                type: integer
-                format: int64
-              channel_id:
-                type: string
-            required:
-            - channel_type
-            - channel_id
+          $ref: '#/components/schemas/ExampleChannels'
+        own_channels:
+          type: object
+          description: >-
+            Only with `own_prefix`: the part of the counts that is in the user's own channels. The outer
+            `example_channels` then has only other channels.
+          properties:
+            message_count:
+              type: integer
+              format: int64
+            channel_count:
+              type: integer
+              format: int64
+            example_channels:
+              $ref: '#/components/schemas/ExampleChannels'
+          required:
+          - message_count
+          - channel_count
       required:
       - message_count
       - channel_count

@@ -15,8 +15,10 @@ import re
 import subprocess
 import sys
 import tempfile
+from typing import Any, Optional
 
 SUBJECTS = {"lethe-certificate-1": "delete", "lethe-job-certificate-1": "job"}
+CASE_FORMAT, CASE_PARTS = "lethe-case-certificate-1", ("user", "own_channels")
 ADDED_BY_ISSUER = ("total", "members", "consumers", "issued_by", "public_key", "signature")
 KEY = r"MCowBQYDK2VwAyEA[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]="
 SIGNATURE = r"[A-Za-z0-9+/]{85}[AQgw]=="
@@ -69,7 +71,6 @@ def check_depth(value, depth=0):
 
 
 def read_document(data):
-    """Returns the document, and its `job` or `delete`."""
     text = data.decode("utf-8-sig", errors="surrogateescape")  # it turns bytes that are not UTF-8 into surrogates
     require(not re.search("[\0\udc80-\udcff]", text), "the file is not text in UTF-8", Unchecked)
     require(text.lstrip(BLANKS).startswith("{"), "the file does not begin with '{', so it is no certificate", Unchecked)
@@ -81,10 +82,14 @@ def read_document(data):
         canonical(document)  # refuses half of a surrogate pair
     except (ValueError, RecursionError) as error:
         raise Forged(f"it is no certificate: {error}") from None
+    return document
 
+
+def subject_of(document):
+    """Returns the `job` or the `delete` of a certificate."""
     require(type(document.get("format")) is str, "it is no certificate: it has no 'format'")
     require(document["format"] in SUBJECTS, "this program does not know its 'format': try a newer one", Unchecked)
-    return document, document.get(SUBJECTS[document["format"]])
+    return document.get(SUBJECTS[document["format"]])
 
 
 # Step 2: check its form
@@ -234,12 +239,16 @@ def read_names(arguments):
     users = [arguments.from_uid] if arguments.from_uids is None else read_users(arguments.from_uids)
     names = [("from_uid", user) for user in sorted(set(users))]
     names += [("channel_id", arguments.channel_id), ("channel_prefix", arguments.channel_prefix)]
-    if not all(name is None or matches(name, ".+") for _, name in names):
+    if not all(name is None or matches(name, ".+") for _, name in [*names, ("", arguments.own_prefix)]):
         raise ValueError("a name is empty, or has a line end")
     return [f"{kind}={name}" for kind, name in names if name is not None]
 
 
-def check_names(job, names, arguments):
+def hash_of(salt: str, names: list[str]) -> str:
+    return hashlib.sha256("".join(line + "\n" for line in [salt, *names]).encode()).hexdigest()
+
+
+def check_names(names, arguments, job, own_job=None):
     require(job, "this is the certificate of a delete; only that of a job is tied to names", OtherNames)
 
     # Any other text could hide a condition of the job, such as its user.
@@ -254,9 +263,13 @@ def check_names(job, names, arguments):
         reason = f"--{name.replace('_', '-')} must be given as the certificate has it in job.{name}"
         require(job.get(name) == given, reason, OtherNames)
 
-    digest = hashlib.sha256("".join(line + "\n" for line in [salt, *names]).encode()).hexdigest()
     reason = "the job was for other names, or the salt is that of another job"
-    require(digest == job.get("names_hash"), reason, OtherNames)
+    require(hash_of(salt, names) == job.get("names_hash"), reason, OtherNames)
+
+    if arguments.own_prefix is not None:
+        require(own_job, "the erasure did not include own channels", OtherNames)
+        own_hash = hash_of(salt, [f"channel_prefix={arguments.own_prefix}"])
+        require(own_hash == own_job.get("names_hash"), "the own channels had another prefix", OtherNames)
 
 
 # Step 7: check the keys
@@ -296,9 +309,9 @@ def check_keys(document, slots, rows):
     return replicas
 
 
-def check(arguments, names):
-    data, keys = pathlib.Path(arguments.certificate).read_bytes(), pathlib.Path(arguments.keys).read_bytes()
-    document, subject = read_document(data)
+def check_certificate(document):
+    """Takes steps 2 to 5. Returns the result of check_slots."""
+    subject = subject_of(document)
     is_job = SUBJECTS[document["format"]] == "job"
     check_form(document, subject, is_job)
     check_signatures(document)
@@ -308,30 +321,68 @@ def check(arguments, names):
         check_total(document, slots)
     else:
         require("total" not in document, "the certificate of a delete has no 'total'")
-
-    if names or arguments.channel_type is not None or arguments.since or arguments.before:
-        check_names(subject if is_job else None, names, arguments)
-    replicas = check_keys(document, slots, read_keys(keys.decode(errors="replace"), subject["cluster"]))
-    print_valid(
-        document, names, f"at least {replicas // 2 + 1} of the {replicas} replicas of cluster {subject['cluster']}"
-    )
+    return slots
 
 
-def print_valid(document, names, signers):
-    if document.get("total", {}).get("message_count") == 0:
+# The proof of a case
+
+
+def certificates_of(proof: dict[str, Any]) -> list[dict[str, Any]]:
+    if proof.get("format") != CASE_FORMAT:
+        return [proof]
+    reason = "a case must have exactly 'format', 'user' and 'own_channels'"
+    require(has_form(proof, format=str, user=dict, own_channels=dict), reason)
+    return [proof[part] for part in CASE_PARTS]
+
+
+def case_of(job: Optional[dict[str, Any]]) -> Optional[tuple[str, str]]:
+    return (job["cluster"], job["case_id"]) if job and type(job.get("case_id")) is str and job["case_id"] else None
+
+
+def check_case(jobs: list[Any]) -> None:
+    """`jobs` has the job of each certificate, or None for that of a delete."""
+    if len(jobs) == 1:
+        require(not case_of(jobs[0]), "this is only one of the two certificates of a person's case", Unchecked)
+        return
+    require(case_of(jobs[0]) and case_of(jobs[0]) == case_of(jobs[1]), "its two certificates are not of the same case")
+    has_users = [type(job.get("withheld")) is dict and job["withheld"].get("from_uid") is True for job in jobs]
+    require(has_users == [True, False], "a certificate of the case is in the place of the other")
+
+
+def check(arguments, names):
+    data, keys = pathlib.Path(arguments.certificate).read_bytes(), pathlib.Path(arguments.keys).read_bytes()
+    documents = certificates_of(read_document(data))
+    all_slots = [check_certificate(document) for document in documents]
+    jobs = [document["job"] if SUBJECTS[document["format"]] == "job" else None for document in documents]
+    check_case(jobs)
+
+    if names or arguments.channel_type is not None or arguments.since or arguments.before or arguments.own_prefix:
+        check_names(names, arguments, *jobs)
+    cluster = subject_of(documents[0])["cluster"]
+    rows = read_keys(keys.decode(errors="replace"), cluster)
+    replicas = max(check_keys(document, slots, rows) for document, slots in zip(documents, all_slots))
+    print_valid(documents, names, f"at least {replicas // 2 + 1} of the {replicas} replicas of cluster {cluster}")
+
+
+def print_valid(documents, names, signers):
+    first = documents[0]
+    if all(document.get("total", {}).get("message_count") == 0 for document in documents):
         print("NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.")
     print(f"VALID: {signers} have signed what follows.")
-    if document.get("job", {}).get("since") or document.get("job", {}).get("before"):
+    if first.get("job", {}).get("since") or first.get("job", {}).get("before"):
         print("The job has deleted only the messages of a limited time: see 'since' and 'before'.")
     if names:
         print(f"The names fit: {json.dumps(names)}. The other conditions of the erasure are in 'job'.")
-    elif "total" in document:
+    elif "total" in first:
         print("No names were given, so it is not known whom it is for.")
+    if len(documents) > 1:
+        print("It is one person's case. The first job has erased that user's messages, the second their own channels.")
 
-    signed = without(["members", "consumers", "consumers_claim", "issued_by", "public_key", "signature"], document)
-    print(json.dumps(signed, indent=2))
-    if "consumers" in document:
-        print(f"Only node {document['issued_by']} states this about consumers:", json.dumps(document["consumers"]))
+    for document in documents:
+        signed = without(["members", "consumers", "consumers_claim", "issued_by", "public_key", "signature"], document)
+        print(json.dumps(signed, indent=2))
+        if "consumers" in document:
+            print(f"Only node {document['issued_by']} states this about consumers:", json.dumps(document["consumers"]))
 
 
 class Once(argparse.Action):
@@ -352,6 +403,7 @@ def main():
     users.add_argument("--from-uids", action=Once, metavar="FILE", help="its users, one in each line")
     parser.add_argument("--channel-id", action=Once, help="the channel that it has erased")
     parser.add_argument("--channel-prefix", action=Once, help="the prefix of the channels that it has erased")
+    parser.add_argument("--own-prefix", action=Once, help="the prefix of the user's own channels, if you know it")
     parser.add_argument("--channel-type", action=Once, type=int, help="the type of channels that it was limited to")
     parser.add_argument("--since", action=Once, type=fixed_time, help="the start of the time that it was limited to")
     parser.add_argument("--before", action=Once, type=fixed_time, help="the end of that time")

@@ -129,8 +129,7 @@ static void withhold(struct selection *selection, struct bytes *name, uint8_t wi
     *name = BYTES_NONE;
 }
 
-/* Whether the id has a letter or a digit at this offset, which may be outside it. All that is not ASCII counts as one. */
-static bool is_in_word(struct bytes id, size_t at)
+bool selection_is_in_word(struct bytes id, size_t at)
 {
     if (at >= id.len)
         return false;
@@ -141,7 +140,8 @@ static bool is_in_word(struct bytes id, size_t at)
 static bool has_whole_part(struct bytes id, struct bytes name)
 {
     for (size_t at = 0; at + name.len <= id.len; at++)
-        if (!is_in_word(id, at - 1) && !is_in_word(id, at + name.len) && memcmp(id.data + at, name.data, name.len) == 0)
+        if (!selection_is_in_word(id, at - 1) && !selection_is_in_word(id, at + name.len) &&
+            memcmp(id.data + at, name.data, name.len) == 0)
             return true;
     return false;
 }
@@ -163,7 +163,9 @@ void selection_withhold(struct selection *selection)
 {
     withhold(selection, &selection->from_uid, SELECTION_FROM_UID);
     withhold(selection, &selection->channel_id, SELECTION_CHANNEL_ID);
-    if (selection->forget_channels) /* the prefix may be the whole name of a channel that the job forgets */
+
+    /* The prefix may be the whole name of a channel that the job forgets, or that the other job of its case does. */
+    if (selection->forget_channels || selection->case_id.len > 0)
         withhold(selection, &selection->channel_prefix, SELECTION_CHANNEL_PREFIX);
 }
 

@@ -10,6 +10,7 @@ enum {
     SELECTION_USERS_MAX = 1000,
     SELECTION_USERS_MAX_BYTES = 64 * 1024, /* total length of the users' names */
     SELECTION_HASH_DIGITS = 64,
+    SELECTION_CASE_DIGITS = 32,
     SELECTION_SEPARATOR = '\n' /* separates names in from_uid; a name cannot contain a control character */
 };
 
@@ -60,6 +61,9 @@ struct selection {
     /* For a job whose channel id or prefix selection_withhold will remove: the ids of the consumers that this id or
      * prefix excluded when the job began (consumers_list_foreign). selection_withhold keeps them. */
     struct bytes foreign_consumers;
+    /* A *case* erases a person with two jobs: one for the user's messages, and one for all messages in the user's own
+     * channels. Both have the same case_id, a salted hash of their request. It needs feature level 2. */
+    struct bytes case_id;
 };
 
 /* Returns the table of the selection's members (fields.h). Their order is part of the stored format. */
@@ -77,6 +81,7 @@ static inline struct fields selection_fields(const struct selection *selection)
         {"token_prefix", FIELD_BYTES, FIELD_AT(selection, token_prefix), CHANNEL_ID_MAX_BYTES},
         {"foreign_consumers", FIELD_BYTES, FIELD_AT(selection, foreign_consumers), FOREIGN_CONSUMERS_MAX_BYTES},
         {"since", FIELD_NUMBER, FIELD_AT(selection, since_ms), UINT64_MAX},
+        {"case_id", FIELD_BYTES, FIELD_AT(selection, case_id), SELECTION_CASE_DIGITS},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)selection};
 }
@@ -107,6 +112,8 @@ bool selection_has_user(struct bytes users, struct bytes name);
 uint32_t selection_count_users(const struct selection *selection);
 /* Returns whether the channel meets the selection's conditions on type, id and prefix. */
 bool selection_has_channel(const struct selection *selection, struct channel channel);
+/* Whether the id has a letter or a digit at this offset, which may be outside it. All that is not ASCII counts as one. */
+bool selection_is_in_word(struct bytes id, size_t at);
 /* Returns whether a job that forgets channels at all forgets this one, if it is selected and empty. With users
  * but no forget_channels, that is a channel whose id has the name of a selected user as a whole part: "ann" is one in
  * "acme/ann/7" and in "dm-ann", but not in "anna". The match can be an accident, so a channel stays if it
@@ -127,7 +134,7 @@ static inline struct selection selection_of_record(struct channel channel, struc
     return ret;
 }
 /* Removes the names that a finished job must not keep, because they can be personal data: the users, the channel id,
- * and with forget_channels the channel prefix. Records them in `withheld`. */
+ * and with forget_channels or in a case the channel prefix. Records them in `withheld`. */
 void selection_withhold(struct selection *selection);
 /* Returns whether selection_withhold removes, or has removed, the channel id or the prefix. */
 bool selection_loses_channel_names(const struct selection *selection);

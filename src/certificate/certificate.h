@@ -158,4 +158,21 @@ MUST_USE enum err certificate_verify(struct bytes text, struct arena *arena, str
 MUST_USE enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved,
                                          uint64_t *ret_replicas, struct why *why);
 
+/* ---- proofs ------------------------------------------------------------------------------------- */
+
+enum { PROOF_USER, PROOF_OWN_CHANNELS, PROOF_CERTIFICATES_MAX };
+
+/* What an auditor gets as one file: a certificate, or the certificates of the two jobs of a case (selection.h). */
+struct certificate_proof {
+    struct certificate certificates[PROOF_CERTIFICATES_MAX];
+    uint32_t count;
+};
+
+/* Appends the proof of a case, from the documents of its two jobs. They are not checked. */
+void certificate_write_case(struct bytes user, struct bytes own_channels, struct buf *out);
+/* Like certificate_verify, for any proof. The caller must use certificate_check_keys for each certificate.
+ * Errors: those of certificate_verify. ERR_NOT_SUPPORTED also means that the text is only one part of a case */
+MUST_USE enum err certificate_verify_proof(struct bytes text, struct arena *arena, struct certificate_proof *ret,
+                                           struct why *why);
+
 #endif

@@ -163,6 +163,8 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
 
     /* The document has a salted hash of the names instead. */
     jwrite_member_string(out, "names_hash", job->selection.names_hash);
+    if (job->selection.case_id.len > 0)
+        jwrite_member_string(out, "case_id", job->selection.case_id);
     jwrite_member_u64(out, "slot_count", job->slots_count);
     buf_put_u8(out, '}');
 }

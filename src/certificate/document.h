@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the module: what the writer (document.c), the reader (read.c) and the check (verify.c) share. */
+/* Private to the module: what the writer (document.c), the reader (read.c) and the checks (verify.c, proof.c) share. */
 #ifndef CERTIFICATE_DOCUMENT_H
 #define CERTIFICATE_DOCUMENT_H
 
@@ -8,6 +8,7 @@
 
 #define DOCUMENT_DELETE_FORMAT "lethe-certificate-1"
 #define DOCUMENT_JOB_FORMAT "lethe-job-certificate-1"
+#define DOCUMENT_CASE_FORMAT "lethe-case-certificate-1"
 
 /* ---- document.c --------------------------------------------------------------------------------- */
 
@@ -26,5 +27,12 @@ void document_append_total(const struct certificate *certificate, struct buf *ou
  * Errors: ERR_BAD_FORMAT; ERR_NOT_SUPPORTED if this version does not know the document's format */
 MUST_USE enum err document_read(const struct jvalue *document, struct arena *arena, struct certificate *ret,
                                 struct why *why);
+
+/* ---- verify.c ----------------------------------------------------------------------------------- */
+
+/* The two halves of certificate_verify, with its errors. */
+MUST_USE enum err document_parse(struct bytes text, struct arena *arena, const struct jvalue **ret, struct why *why);
+MUST_USE enum err document_verify(const struct jvalue *document, struct arena *arena, struct certificate *ret,
+                                  struct why *why);
 
 #endif

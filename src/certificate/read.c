@@ -168,6 +168,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
                               bit_if_withheld(object, "channel_id", SELECTION_CHANNEL_ID) |
                               bit_if_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
     job->selection.names_hash = get_text(object, "names_hash");
+    job->selection.case_id = get_text(object, "case_id");
 
     job->has_blocked = get_bool(object, "block");
     uint64_t slots = 0;

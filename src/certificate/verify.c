@@ -146,7 +146,7 @@ static bool begins_with_brace(struct bytes text)
     return at < text.len && text.data[at] == '{';
 }
 
-enum err certificate_verify(struct bytes text, struct arena *arena, struct certificate *ret, struct why *why)
+enum err document_parse(struct bytes text, struct arena *arena, const struct jvalue **ret, struct why *why)
 {
     if (text.len > CERTIFICATE_MAX_BYTES)
         return why_set(why, ERR_TOO_LARGE, "a certificate has at most %d bytes", CERTIFICATE_MAX_BYTES);
@@ -159,11 +159,14 @@ enum err certificate_verify(struct bytes text, struct arena *arena, struct certi
     if (!begins_with_brace(text))
         return why_set(why, ERR_NOT_SUPPORTED, "the file does not begin with '{', so it is no certificate");
 
-    const struct jvalue *document;
     struct why parse_why = {.err = OK};
-    if (canonical_parse(text, arena, &document, &parse_why) != OK)
+    if (canonical_parse(text, arena, ret, &parse_why) != OK)
         return why_set(why, ERR_BAD_FORMAT, "it is no certificate: %s", parse_why.text);
+    return OK;
+}
 
+enum err document_verify(const struct jvalue *document, struct arena *arena, struct certificate *ret, struct why *why)
+{
     struct certificate certificate;
     enum err err = document_read(document, arena, &certificate, why);
     if (err == OK)
@@ -178,4 +181,11 @@ enum err certificate_verify(struct bytes text, struct arena *arena, struct certi
     if (err == OK)
         *ret = certificate;
     return err;
+}
+
+enum err certificate_verify(struct bytes text, struct arena *arena, struct certificate *ret, struct why *why)
+{
+    const struct jvalue *document = NULL;
+    enum err err = document_parse(text, arena, &document, why);
+    return err == OK ? document_verify(document, arena, ret, why) : err;
 }

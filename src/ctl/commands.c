@@ -8,6 +8,7 @@
 
 /* clang-format off */
 #define SELECTOR " from-uid from-uids channel-type channel-id channel-prefix since before all "
+#define OWN_CHANNELS "own-prefix force-prefix "
 
 const struct ctl_command ctl_commands[] = {
     {"send", "TYPE/ID TEXT|-", 2, 2, " from-uid client-msg-no expected-last-seq encoding ttl ",
@@ -36,16 +37,16 @@ const struct ctl_command ctl_commands[] = {
      ctl_run_delete_log_show, false},
     {"delete-log collect", "--slot N|--all", 0, 0, " slot all force-floor wide yes ",
      "remove records older than delete_log.retention_days now, without waiting for the automatic cleanup", ctl_run_delete_log_collect, false},
-    {"erase", "[USER] --file FILE", 0, 1, SELECTOR "forget-channels block reason operator file keys verbose dry-run wait yes ",
-     "erase the messages of a user, or those that match the flags, and save the certificate; if it is interrupted, run it again",
+    {"erase", "[USER] --file FILE", 0, 1, SELECTOR OWN_CHANNELS "forget-channels block reason operator file keys verbose dry-run wait yes ",
+     "erase the messages of a user, or those that match the flags, and save the certificate; it waits for nodes, backups and consumers. If it is interrupted, run it again",
      ctl_run_erase, false},
     {"erasure list", "", 0, 0, " ", "list the erasures that are not yet purged and confirmed everywhere, with what each waits for",
      ctl_run_erasure_list, false},
     {"user unblock", "USER", 1, 1, " ",
      "accept messages of a user again, after --block", ctl_run_user_unblock, false},
-    {"messages count", "", 0, 0, SELECTOR, "count the messages that match all given flags", ctl_run_messages_count,
+    {"messages count", "", 0, 0, SELECTOR OWN_CHANNELS, "count the messages that match all given flags", ctl_run_messages_count,
      false},
-    {"messages export", "", 0, 0, SELECTOR "file ",
+    {"messages export", "", 0, 0, SELECTOR OWN_CHANNELS "file ",
      "write the messages that match all given flags as lines of JSON; for a file to import, use 'export'", ctl_run_messages_export, false},
     {"messages delete", "", 0, 0, SELECTOR "forget-channels block reason operator dry-run no-wait wait yes ",
      "delete the messages that match all given flags; the job waits for nodes that are down",
@@ -75,7 +76,7 @@ const struct ctl_command ctl_commands[] = {
     {"certificate get", "DELETE_ID|JOB_ID", 1, 1, " ",
      "write the certificate of a delete or a job; all nodes must have purged its messages",
      ctl_run_certificate_get, false},
-    {"certificate verify", "FILE", 1, 1, " keys salt from-uid from-uids channel-type channel-id channel-prefix since before verbose ",
+    {"certificate verify", "FILE", 1, 1, " keys salt from-uid from-uids channel-type channel-id channel-prefix own-prefix since before verbose ",
      "check a certificate of erasure without a server, and say what it means", ctl_run_certificate_verify, false},
     {"key list", "", 0, 0, " ",
      "list the public keys with which the nodes sign certificates of erasure; append them to your file of keys whenever the nodes change",

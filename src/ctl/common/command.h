@@ -37,6 +37,8 @@ struct ctl_flags {
     const char *reason, *operator_name, *before, *channel;
     const char *file, *manifest, *base; /* file: NULL is standard output */
     const char *since, *until, *channel_prefix, *channel_id, *users_file;
+    const char *own_prefix;
+    bool forces_prefix;
     const char *keys, *salt;
     bool is_verbose;
     const char *to_node; /* the value of --to: a node's name or id */

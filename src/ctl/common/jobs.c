@@ -12,7 +12,7 @@
 
 enum { POLL_FIRST_MS = 100, POLL_MAX_MS = 1000 };
 
-static bool has_ended(const json_t *job)
+bool ctl_job_has_ended(const json_t *job)
 {
     const char *state = jtree_get_text(job, "state", "?");
     return strcmp(state, "queued") != 0 && strcmp(state, "running") != 0;
@@ -58,9 +58,7 @@ void ctl_append_period(const json_t *job, struct buf *out)
     }
 }
 
-/* Appends a line about a job, without a newline: its state, its progress, and what it waits for. With draws_bar, the
- * progress is drawn as a bar. */
-static void append_job_summary(const json_t *job, bool draws_bar, struct buf *out)
+void ctl_append_job_summary(const json_t *job, bool draws_bar, struct buf *out)
 {
     uint64_t eta_ms = jtree_get_u64(job, "eta_ms", 0);
     int percent = ctl_job_percent(job); /* 0: no progress to show */
@@ -81,22 +79,21 @@ static void append_job_summary(const json_t *job, bool draws_bar, struct buf *ou
     if (jtree_get_u64(job, "held_message_count", 0) > 0)
         buf_printf(out, ", %" PRIu64 " kept by a legal hold", jtree_get_u64(job, "held_message_count", 0));
 
-    if (eta_ms > 0 && !has_ended(job)) {
+    if (eta_ms > 0 && !ctl_job_has_ended(job)) {
         buf_append_string(out, ", ");
         ctl_append_duration(eta_ms, out);
         buf_append_string(out, " left");
     }
 
     const char *detail = jtree_get_text(job, "detail", "");
-    if (detail[0] != '\0' && !has_ended(job)) {
+    if (detail[0] != '\0' && !ctl_job_has_ended(job)) {
         buf_append_string(out, "; ");
         ctl_append_with_plain_reasons(detail, out);
     }
     append_blockers(job, out);
 }
 
-/* Returns the exit code for a job that has ended, and prints an error unless its state is "done". */
-static int exit_code_of_ended_job(const json_t *job)
+int ctl_code_of_ended_job(const json_t *job)
 {
     const char *state = jtree_get_text(job, "state", "?");
     const char *detail = jtree_get_text(job, "detail", "");
@@ -115,9 +112,9 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
     client_line_start(&progress_line, ctl->flags.is_quiet);
 
     int code = ctl_poll(ctl, path, &job);
-    while (code == CTL_OK && !has_ended(job)) {
+    while (code == CTL_OK && !ctl_job_has_ended(job)) {
         struct buf text = BUF_INIT;
-        append_job_summary(job, /* draws_bar */ progress_line.is_terminal, &text);
+        ctl_append_job_summary(job, /* draws_bar */ progress_line.is_terminal, &text);
 
         /* client_line_set limits how often it prints. It gets the job's state so that it prints a new state at once. */
         client_line_set(&progress_line, jtree_get_text(job, "state", "?"), buf_string(&text));
@@ -144,7 +141,7 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
     if (code != CTL_OK)
         return code;
     *ret_job = job;
-    return exit_code_of_ended_job(job);
+    return ctl_code_of_ended_job(job);
 }
 
 /* Prints the id of a job that has just started, or with -o json the whole reply. */
@@ -375,7 +372,7 @@ static int show_job(struct ctl *ctl, const json_t *job)
     if (ctl->is_json)
         return ctl_write_tree(ctl, job, /* list */ NULL);
 
-    append_job_summary(job, /* draws_bar */ false, &out);
+    ctl_append_job_summary(job, /* draws_bar */ false, &out);
     buf_append_string(&out, "\n");
 
     ctl_append_consumers(job, &out);
@@ -399,7 +396,7 @@ static void add_job_row(struct client_table *table, const json_t *job)
     int percent = ctl_job_percent(job); /* 0: no progress to show */
 
     ctl_append_code_with_spaces(jtree_get_text(job, "kind", "-"), &kind);
-    if (jtree_get_u64(job, "eta_ms", 0) > 0 && !has_ended(job))
+    if (jtree_get_u64(job, "eta_ms", 0) > 0 && !ctl_job_has_ended(job))
         ctl_append_duration(jtree_get_u64(job, "eta_ms", 0), &time_left);
     else
         buf_append_string(&time_left, "-");

@@ -80,11 +80,12 @@ int ctl_build_selector(const struct ctl *ctl, json_t **ret_selector)
     if (code != CTL_OK)
         return code;
 
-    *ret_selector =
-        JTREE_OBJECT({flags->users_file != NULL ? "from_uids" : "from_uid", users},
-                     {"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
-                     {"channel_id", text_if_given(flags->channel_id)},
-                     {"channel_prefix", text_if_given(flags->channel_prefix)}, {"since", text_if_given(flags->since)},
-                     {"before", text_if_given(flags->before)}, {"all", flags->is_all ? json_true() : NULL});
+    *ret_selector = JTREE_OBJECT(
+        {flags->users_file != NULL ? "from_uids" : "from_uid", users},
+        {"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
+        {"channel_id", text_if_given(flags->channel_id)}, {"channel_prefix", text_if_given(flags->channel_prefix)},
+        {"since", text_if_given(flags->since)}, {"before", text_if_given(flags->before)},
+        {"all", flags->is_all ? json_true() : NULL}, {"own_prefix", text_if_given(flags->own_prefix)},
+        {"force_prefix", flags->forces_prefix ? json_true() : NULL});
     return CTL_OK;
 }

@@ -3,7 +3,8 @@
  * erasure without a server.
  *
  * All parts of a certificate describe the same delete or the same job, so parts[0] stands for all. The "names" of a job
- * are the user names and the channel id or prefix of its selection. The certificate has them only as a salted hash. */
+ * are the user names and the channel id or prefix of its selection. The certificate has them only as a salted hash. The
+ * proof of a case has two certificates, and the first is that of the user. */
 #include "certificate/certificate.h"
 
 #include <inttypes.h>
@@ -13,6 +14,7 @@
 #include "client/url.h"
 #include "ctl/common/show.h"
 #include "ctl/deletes/summary.h"
+#include "sys/clock.h"
 #include "sys/file.h"
 #include "text/jvalue.h"
 #include "text/jwrite.h"
@@ -177,8 +179,11 @@ static bool has_line_end(const char *name)
 static int read_given_names(struct ctl *ctl, struct arena *arena, struct selection *ret)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    if (has_line_end(flags->from_uid) || has_line_end(flags->channel_id) || has_line_end(flags->channel_prefix))
+    if (has_line_end(flags->from_uid) || has_line_end(flags->channel_id) || has_line_end(flags->channel_prefix) ||
+        has_line_end(flags->own_prefix))
         return ctl_fail(CTL_USAGE, "a name cannot have a line end");
+    if (flags->own_prefix != NULL && flags->own_prefix[0] == '\0')
+        return ctl_fail(CTL_USAGE, "--own-prefix cannot be empty");
 
     json_t *selector = NULL;
     int code = ctl_build_selector(ctl, &selector);
@@ -233,6 +238,17 @@ static const char *find_difference(const struct selection *job, const struct sel
     return NULL;
 }
 
+/* Returns why the proof is not that of a case with this own prefix, or NULL if it is. */
+static const char *find_other_own_prefix(const struct certificate_proof *proof, struct bytes own_prefix,
+                                         const char *salt, struct arena *arena)
+{
+    if (proof->count <= PROOF_OWN_CHANNELS)
+        return "the erasure did not include own channels";
+    const struct certificate_job *job = proof->certificates[PROOF_OWN_CHANNELS].parts[0].statement.job;
+    struct bytes hash = certificate_hash_names(salt, &(struct selection){.channel_prefix = own_prefix}, arena);
+    return bytes_is_equal(hash, job->selection.names_hash) ? NULL : "the own channels had another prefix";
+}
+
 /* Gets the salt from --salt, or else from the file PATH.salt, where `path` names the certificate file. Fails if there
  * is neither. */
 static int find_salt(const struct ctl *ctl, const char *path, struct buf *salt)
@@ -273,10 +289,10 @@ static const struct {
 struct finding {
     enum verdict verdict;
     struct why why;            /* for each verdict but "valid" */
-    bool has_valid_signatures; /* `certificate` is set, and its signatures fit its keys */
-    struct certificate certificate;
-    const struct selection *matched_names; /* from the command line; NULL: not checked */
-    uint64_t replicas;                     /* of the cluster, by the saved keys */
+    bool has_valid_signatures; /* `proof` is set, and its signatures fit its keys */
+    struct certificate_proof proof;
+    const struct verified_names *matched_names; /* from the command line; NULL: not checked */
+    uint64_t replicas;                          /* of the cluster, by the saved keys */
 };
 
 static void set_verdict(struct finding *finding, enum verdict verdict, const char *reason)
@@ -289,7 +305,7 @@ static void set_verdict(struct finding *finding, enum verdict verdict, const cha
  * the verdict is "forged", or "cannot be checked" if the file does not look like JSON or has an unknown format. */
 static void parse_and_check_signatures(struct bytes document, struct arena *arena, struct finding *finding)
 {
-    enum err err = certificate_verify(document, arena, &finding->certificate, &finding->why);
+    enum err err = certificate_verify_proof(document, arena, &finding->proof, &finding->why);
     finding->has_valid_signatures = err == OK;
     if (err != OK)
         finding->verdict = err == ERR_NOT_SUPPORTED ? VERDICT_UNCHECKED : VERDICT_FORGED;
@@ -304,28 +320,33 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
 {
     const struct ctl_flags *flags = &ctl->flags;
     bool has_users = flags->from_uid != NULL || flags->users_file != NULL;
-    bool has_channels = flags->channel_id != NULL || flags->channel_prefix != NULL || flags->has_channel_type;
+    bool has_channels = flags->channel_id != NULL || flags->channel_prefix != NULL || flags->has_channel_type ||
+                        flags->own_prefix != NULL;
     /* The check is optional. The user asks for it by giving a salt or a condition. */
     if (flags->salt == NULL && !has_users && !has_channels && flags->since == NULL && flags->before == NULL)
         return CTL_OK;
 
-    const struct certificate_job *job = finding->certificate.parts[0].statement.job;
+    const struct certificate_job *job = finding->proof.certificates[0].parts[0].statement.job;
     if (job == NULL) {
         set_verdict(finding, VERDICT_OTHER_NAMES,
                     "this is the certificate of a delete; only that of a job is tied to names");
         return CTL_OK;
     }
 
-    struct selection *given_names = arena_zero(arena, sizeof(*given_names));
+    struct verified_names *given_names = arena_zero(arena, sizeof(*given_names));
     struct buf salt = BUF_INIT;
     int code = find_salt(ctl, path, &salt);
     if (code == CTL_OK)
-        code = read_given_names(ctl, arena, given_names);
+        code = read_given_names(ctl, arena, &given_names->selection);
     if (code == CTL_OK)
-        code = read_given_limits(flags, given_names);
+        code = read_given_limits(flags, &given_names->selection);
 
     if (code == CTL_OK) {
-        const char *difference = find_difference(&job->selection, given_names, buf_string(&salt), arena);
+        const char *difference = find_difference(&job->selection, &given_names->selection, buf_string(&salt), arena);
+        if (difference == NULL && flags->own_prefix != NULL) {
+            given_names->own_prefix = bytes_of_string(flags->own_prefix);
+            difference = find_other_own_prefix(&finding->proof, given_names->own_prefix, buf_string(&salt), arena);
+        }
         if (difference == NULL)
             finding->matched_names = given_names;
         else
@@ -341,8 +362,9 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
 static void check_keys(const struct ctl *ctl, struct bytes keys, bool is_from_cluster, struct finding *finding)
 {
     if (ctl->flags.keys != NULL) {
-        if (certificate_check_keys(&finding->certificate, keys, &finding->replicas, &finding->why) != OK)
-            finding->verdict = VERDICT_UNCHECKED;
+        for (uint32_t i = 0; i < finding->proof.count && finding->verdict == VERDICT_VALID; i++)
+            if (certificate_check_keys(&finding->proof.certificates[i], keys, &finding->replicas, &finding->why) != OK)
+                finding->verdict = VERDICT_UNCHECKED;
     } else if (!is_from_cluster) {
         set_verdict(finding, VERDICT_UNCHECKED,
                     "anyone can make such signatures; give the keys of the cluster with --keys");
@@ -359,22 +381,22 @@ static bool should_show_claims(const struct ctl *ctl, const struct finding *find
 }
 
 /* Returns whether this is the certificate of a job that has deleted no message. */
-static bool has_matched_nothing(const struct certificate *certificate)
+static bool has_matched_nothing(const struct certificate_proof *proof)
 {
-    return certificate->parts[0].statement.job != NULL && certificate_sum(certificate).messages == 0;
+    return proof->certificates[0].parts[0].statement.job != NULL && summary_sum(proof).messages == 0;
 }
 
 /* Appends the verdict. A valid certificate of a job that has deleted nothing gets a warning first, so that a reader
  * in a hurry does not take it for a success. */
 static void append_heading(const struct ctl *ctl, const struct finding *finding, struct buf *out)
 {
-    if (should_show_claims(ctl, finding) && has_matched_nothing(&finding->certificate))
+    if (should_show_claims(ctl, finding) && has_matched_nothing(&finding->proof))
         buf_append_string(out,
                           "NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.\n");
 
     buf_printf(out, "%s: ", verdicts[finding->verdict].heading);
     if (finding->verdict == VERDICT_VALID)
-        summary_append_claim(&finding->certificate, out);
+        summary_append_claim(&finding->proof, out);
     else
         client_append_printable(bytes_of_string(finding->why.text), out);
     buf_append_string(out, ".\n");
@@ -392,15 +414,28 @@ static void append_signers(const struct ctl *ctl, const struct finding *finding,
         return;
     }
     buf_printf(out, "\nCluster %s has signed this with saved keys: at least %" PRIu64 " of its %s.\n",
-               finding->certificate.parts[0].statement.cluster, finding->replicas / 2 + 1,
+               finding->proof.certificates[0].parts[0].statement.cluster, finding->replicas / 2 + 1,
                client_plural(finding->replicas, "replica").text);
+}
+
+/* Appends all that the proof says. */
+static void append_claims(const struct ctl *ctl, const struct finding *finding, struct buf *out)
+{
+    const struct certificate_proof *proof = &finding->proof;
+    if (should_show_claims(ctl, finding)) {
+        summary_append_subject(proof, finding->matched_names, out);
+        summary_append_record(proof, out);
+        append_signers(ctl, finding, out);
+        summary_append_consumers(proof, out);
+    }
+    for (uint32_t i = 0; finding->has_valid_signatures && ctl->flags.is_verbose && i < proof->count; i++)
+        summary_append_details(&proof->certificates[i], out);
 }
 
 /* Prints the result of `certificate verify` in plain words: first the verdict, and then what the certificate claims was
  * erased. */
 static int write_finding_text(const struct ctl *ctl, const struct finding *finding)
 {
-    const struct certificate *certificate = &finding->certificate;
     struct buf out = BUF_INIT;
     append_heading(ctl, finding, &out);
 
@@ -408,28 +443,69 @@ static int write_finding_text(const struct ctl *ctl, const struct finding *findi
      * --keys the claim is not proven, so it gets more cautious words. */
     if (should_show_claims(ctl, finding) && finding->verdict != VERDICT_VALID) {
         buf_append_string(&out, "The certificate says that ");
-        summary_append_claim(certificate, &out);
+        summary_append_claim(&finding->proof, &out);
         buf_append_string(&out, ".\n");
     }
-    if (should_show_claims(ctl, finding)) {
-        summary_append(certificate, finding->matched_names, &out);
-        append_signers(ctl, finding, &out);
-        summary_append_consumers(certificate, &out);
-    }
-
-    if (finding->has_valid_signatures && ctl->flags.is_verbose)
-        summary_append_details(certificate, &out);
+    append_claims(ctl, finding, &out);
     return ctl_write_and_free(&out);
+}
+
+static uint64_t backups_gone_ms(const struct finding *finding, const struct erase_report *report)
+{
+    return summary_sum(&finding->proof).ended_ms + report->backups_kept_ms;
+}
+
+/* Appends who has confirmed a valid erasure besides the nodes, and when its messages leave the backups. */
+static void append_confirmations(const struct finding *finding, const struct erase_report *report, struct buf *out)
+{
+    bool has_consumers = false;
+    for (uint32_t i = 0; i < finding->proof.count; i++)
+        has_consumers |= finding->proof.certificates[i].consumers_confirmed > 0;
+    summary_begin_line("Consumers:", out);
+    buf_append_string(out, has_consumers ? "all have confirmed" : "none is registered for these channels");
+
+    summary_begin_line("Backups:", out);
+    if (report->backups_kept_ms == 0) {
+        buf_append_string(out, "there is no schedule; remove any older backups yourself");
+        return;
+    }
+    char time[CLOCK_TEXT_SIZE];
+    clock_format(backups_gone_ms(finding, report), time);
+    buf_printf(out, "no restore shows the messages; the schedule removes their last backup by %.*s (UTC)",
+               (int)strcspn(time, "T"), time);
+}
+
+/* Prints the result of `erase`: a few lines about the proof in the file `path`, and then the verdict. */
+static int write_erasure_text(const struct ctl *ctl, const struct finding *finding, const char *path,
+                              const struct erase_report *report)
+{
+    struct buf out = BUF_INIT;
+    if (ctl->flags.is_verbose)
+        append_claims(ctl, finding, &out);
+    else if (finding->verdict == VERDICT_VALID)
+        summary_append_subject(&finding->proof, finding->matched_names, &out);
+    if (finding->verdict == VERDICT_VALID)
+        append_confirmations(finding, report, &out);
+
+    summary_begin_line("Proof:", &out);
+    buf_append_string(&out, "keep ");
+    client_append_printable(bytes_of_string(path), &out);
+    buf_append_string(&out, " and its " CTL_SALT_SUFFIX " file, which alone shows whom it is for");
+    buf_append_string(&out, ctl->flags.keys == NULL ? "; the keys were not compared with saved ones\n" : "\n");
+    append_heading(ctl, finding, &out);
+
+    int code = ctl_write(bytes_of(out.data + 1, out.len - 1)); /* without the line end that begins the first line */
+    buf_done(&out);
+    return code;
 }
 
 /* Prints the finding as JSON. `document`, the text of the certificate, is included if its signatures are valid. */
 static int write_finding_json(const struct ctl *ctl, const struct finding *finding, struct bytes document,
-                              const json_t *leftovers)
+                              const struct erase_report *report)
 {
     struct buf json = BUF_INIT;
     buf_put_u8(&json, '{');
-    jwrite_member_bool(&json, "nothing_matched",
-                       finding->has_valid_signatures && has_matched_nothing(&finding->certificate));
+    jwrite_member_bool(&json, "nothing_matched", finding->has_valid_signatures && has_matched_nothing(&finding->proof));
     jwrite_member_text(&json, "verdict", verdicts[finding->verdict].name);
     if (finding->verdict == VERDICT_VALID)
         jwrite_member_null(&json, "detail");
@@ -437,10 +513,12 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
         jwrite_member_text(&json, "detail", finding->why.text);
     jwrite_member_bool(&json, "keys_checked", finding->verdict == VERDICT_VALID && ctl->flags.keys != NULL);
     jwrite_member_bool(&json, "names_checked", finding->matched_names != NULL);
-    if (leftovers != NULL) {
+    if (report != NULL && report->leftovers != NULL) {
         jwrite_key(&json, "named_channels");
-        jtree_append(&json, leftovers);
+        jtree_append(&json, report->leftovers);
     }
+    if (report != NULL && report->backups_kept_ms > 0 && finding->has_valid_signatures)
+        jwrite_member_u64(&json, "backups_gone_at", backups_gone_ms(finding, report));
 
     struct arena arena;
     arena_init(&arena);
@@ -470,8 +548,7 @@ int ctl_read_keys(const struct ctl *ctl, struct buf *keys)
     return CTL_OK;
 }
 
-int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, bool is_from_cluster,
-                           const json_t *leftovers)
+int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, const struct erase_report *report)
 {
     struct buf document = BUF_INIT;
     struct why why = {.text = ""};
@@ -488,11 +565,12 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
     parse_and_check_signatures(buf_bytes(&document), &arena, &finding);
     int code = finding.verdict == VERDICT_VALID ? check_names(ctl, path, &arena, &finding) : CTL_OK;
     if (finding.verdict == VERDICT_VALID)
-        check_keys(ctl, keys, is_from_cluster, &finding);
+        check_keys(ctl, keys, /* is_from_cluster */ report != NULL, &finding);
 
-    if (code == CTL_OK)
-        code = ctl->is_json ? write_finding_json(ctl, &finding, buf_bytes(&document), leftovers)
-                            : write_finding_text(ctl, &finding);
+    if (code == CTL_OK && ctl->is_json)
+        code = write_finding_json(ctl, &finding, buf_bytes(&document), report);
+    else if (code == CTL_OK)
+        code = report == NULL ? write_finding_text(ctl, &finding) : write_erasure_text(ctl, &finding, path, report);
     arena_done(&arena);
     buf_done(&document);
     return code == CTL_OK ? (int)verdicts[finding.verdict].code : code;
@@ -503,8 +581,7 @@ int ctl_run_certificate_verify(struct ctl *ctl)
     struct buf keys = BUF_INIT;
     int code = ctl_read_keys(ctl, &keys);
     if (code == CTL_OK)
-        code = ctl_verify_certificate(ctl, ctl->words[0], buf_bytes(&keys), /* is_from_cluster */ false,
-                                      /* leftovers */ NULL);
+        code = ctl_verify_certificate(ctl, ctl->words[0], buf_bytes(&keys), /* report */ NULL);
     buf_done(&keys);
     return code;
 }

@@ -3,7 +3,8 @@
  *
  * All parts of a certificate describe the same thing, so parts[0] stands for all. That thing is either the `record` of
  * one delete or edit, or a `job` that has deleted the messages of a selection; the other pointer is NULL. Counts and
- * times are stated for each slot, and certificate_sum combines them.
+ * times are stated for each slot, and certificate_sum combines them. In the proof of a case, the first certificate
+ * describes the user, and the second adds the own channels.
  *
  * The certificate of a job withholds the names of the users, and may withhold those of the channels. `verified_names`
  * has the names that the reader has given and that were verified against the job, or is NULL. */
@@ -15,8 +16,7 @@
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
-/* Starts a new line with a label, padded so that the values of all lines are aligned. */
-static void begin_line(const char *label, struct buf *out)
+void summary_begin_line(const char *label, struct buf *out)
 {
     buf_printf(out, "\n%-13s", label);
 }
@@ -31,10 +31,26 @@ static void append_utc_time(uint64_t wall_ms, struct buf *out)
     buf_printf(out, "%.*s %.*s UTC", date_len, text, (int)strcspn(time_of_day, "Z"), time_of_day);
 }
 
-void summary_append_claim(const struct certificate *certificate, struct buf *out)
+struct certificate_total summary_sum(const struct certificate_proof *proof)
 {
+    struct certificate_total sum = certificate_sum(&proof->certificates[0]);
+    for (uint32_t i = 1; i < proof->count; i++) {
+        struct certificate_total more = certificate_sum(&proof->certificates[i]);
+        sum.deletes += MIN(more.deletes, UINT64_MAX - sum.deletes);
+        sum.messages += MIN(more.messages, UINT64_MAX - sum.messages);
+        sum.began_ms = MIN(sum.began_ms, more.began_ms);
+        sum.ended_ms = MAX(sum.ended_ms, more.ended_ms);
+        sum.purged_ms = MAX(sum.purged_ms, more.purged_ms);
+        sum.purged_nodes_count = MAX(sum.purged_nodes_count, more.purged_nodes_count);
+    }
+    return sum;
+}
+
+void summary_append_claim(const struct certificate_proof *proof, struct buf *out)
+{
+    const struct certificate *certificate = &proof->certificates[0];
     const struct msg_delete_record *record = certificate->parts[0].statement.record;
-    uint64_t count = record == NULL ? certificate_sum(certificate).messages : record->deleted_count;
+    uint64_t count = record == NULL ? summary_sum(proof).messages : record->deleted_count;
 
     /* A delete has the count 0 if earlier deletes had already removed all of its messages. How many these were is not
      * known, so the text then gives no number. */
@@ -55,11 +71,11 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
 static void append_delete(const struct msg_delete_record *record, struct buf *out)
 {
     /* If the channel has been forgotten, the channel id in the record is empty. */
-    begin_line("Channel:", out);
+    summary_begin_line("Channel:", out);
     buf_printf(out, "%u/", record->channel.type);
     client_append_printable(record->channel.id.len > 0 ? record->channel.id : bytes_of_string("(forgotten)"), out);
 
-    begin_line("What:", out);
+    summary_begin_line("What:", out);
     if (delete_is_edit(&record->origin))
         buf_printf(out, "versions up to %" PRIu64 " of 1 message", record->origin.replaced_version);
     else
@@ -74,14 +90,14 @@ static void append_delete(const struct msg_delete_record *record, struct buf *ou
         ctl_append_range(record->ranges[i].start, record->ranges[i].end, out);
     }
 
-    begin_line("Delete:", out);
+    summary_begin_line("Delete:", out);
     buf_printf(out, "%u-%" PRIu64, record->slot, record->log_index);
 }
 
 /* Appends whose messages the job has deleted. The names can only come from verified_names, which may be NULL. */
 static void append_users(const struct certificate_job *job, const struct selection *verified_names, struct buf *out)
 {
-    begin_line("Whose:", out);
+    summary_begin_line("Whose:", out);
 
     /* If a job has selected by user, its certificate leaves out the names, and marks them in `withheld`. Without that
      * mark, the job had no condition on users. */
@@ -93,7 +109,7 @@ static void append_users(const struct certificate_job *job, const struct selecti
         for (struct bytes users = verified_names->from_uid, name; selection_next_user(&users, &name);) {
             client_append_printable(name, out);
             if (users.len > 0) /* one name per line, because a name can have a comma */
-                begin_line("", out);
+                summary_begin_line("", out);
         }
     }
 }
@@ -112,7 +128,7 @@ static void append_channels(const struct selection *selection, const struct sele
     const struct selection *known_names = verified_names == NULL ? selection : verified_names;
     struct bytes name = selects_by_id ? known_names->channel_id : known_names->channel_prefix;
 
-    begin_line("Where:", out);
+    summary_begin_line("Where:", out);
     buf_append_string(out, "all channels");
     if (type_filter_is_set(selection->channel_type))
         buf_printf(out, " of type %d", type_filter_get(selection->channel_type));
@@ -125,15 +141,32 @@ static void append_channels(const struct selection *selection, const struct sele
         buf_append_string(out, "; those that became empty were removed");
 }
 
-/* Appends the lines that describe a job: whose messages, how many and from when, in which channels, and its id. */
-static void append_job(const struct certificate *certificate, const struct selection *verified_names, struct buf *out)
+/* Appends the line about the second job of a case. own_prefix is empty unless it was verified. */
+static void append_own_channels(const struct certificate *certificate, struct bytes own_prefix, struct buf *out)
 {
-    const struct certificate_job *job = certificate->parts[0].statement.job;
-    struct certificate_total total = certificate_sum(certificate);
+    struct type_filter type = certificate->parts[0].statement.job->selection.channel_type;
+    summary_begin_line("Also:", out);
+    buf_append_string(out, "this user's own channels");
+    if (type_filter_is_set(type))
+        buf_printf(out, " of type %d", type_filter_get(type));
+    if (own_prefix.len > 0) {
+        buf_append_string(out, ", whose id begins with ");
+        client_append_printable(own_prefix, out);
+    }
+    buf_printf(out, ": their names, and all that anyone wrote there (%s)",
+               client_plural(certificate_sum(certificate).messages, "message").text);
+}
+
+/* Appends the lines that describe the jobs: whose messages, how many and from when, in which channels, and the ids. */
+static void append_jobs(const struct certificate_proof *proof, const struct verified_names *names, struct buf *out)
+{
+    const struct certificate_job *job = proof->certificates[0].parts[0].statement.job;
+    const struct selection *verified_names = names == NULL ? NULL : &names->selection;
+    struct certificate_total total = summary_sum(proof);
     uint64_t since_ms = job->selection.since_ms, before_ms = job->selection.before_ms;
     append_users(job, verified_names, out);
 
-    begin_line("What:", out);
+    summary_begin_line("What:", out);
     buf_append_string(out, client_plural(total.messages, "message").text);
     buf_append_string(out, ": all that were stored before the job began at ");
     append_utc_time(total.began_ms, out);
@@ -147,32 +180,52 @@ static void append_job(const struct certificate *certificate, const struct selec
     }
 
     append_channels(&job->selection, verified_names, out);
-    begin_line("Job:", out);
-    client_append_printable(job->id, out);
+    if (proof->count > PROOF_OWN_CHANNELS)
+        append_own_channels(&proof->certificates[PROOF_OWN_CHANNELS], names == NULL ? BYTES_NONE : names->own_prefix,
+                            out);
+
+    summary_begin_line(proof->count == 1 ? "Job:" : "Jobs:", out);
+    for (uint32_t i = 0; i < proof->count; i++) {
+        buf_append_string(out, i == 0 ? "" : ", ");
+        client_append_printable(proof->certificates[i].parts[0].statement.job->id, out);
+    }
 }
 
 /* Appends a line with a label and a text that the client may have left empty. */
 static void append_optional_line(const char *label, struct bytes text, struct buf *out)
 {
-    begin_line(label, out);
+    summary_begin_line(label, out);
     client_append_printable(text.len > 0 ? text : bytes_of_string("not recorded"), out);
 }
 
-/* Appends the certificate's own sentences on what can remain of the messages, such as copies in backups. */
-static void append_remains(const struct certificate *certificate, struct buf *out)
+static bool has_sentence(const struct certificate *certificate, struct bytes sentence)
 {
+    for (uint32_t i = 0; i < certificate->remains_count; i++)
+        if (bytes_is_equal(certificate->remains[i], sentence))
+            return true;
+    return false;
+}
+
+/* Appends the certificates' own sentences on what can remain of the messages, such as copies in backups. */
+static void append_remains(const struct certificate_proof *proof, struct buf *out)
+{
+    const struct certificate *first = &proof->certificates[0];
     buf_append_string(out, "\n\nWhat remains:\n");
-    for (uint32_t i = 0; i < certificate->remains_count; i++) {
-        buf_append_string(out, "- ");
-        client_append_printable(certificate->remains[i], out);
-        buf_put_u8(out, '\n');
+    for (const struct certificate *certificate = first; certificate < first + proof->count; certificate++) {
+        for (uint32_t i = 0; i < certificate->remains_count; i++) {
+            if (certificate != first && has_sentence(first, certificate->remains[i]))
+                continue;
+            buf_append_string(out, "- ");
+            client_append_printable(certificate->remains[i], out);
+            buf_put_u8(out, '\n');
+        }
     }
 }
 
-void summary_append_consumers(const struct certificate *certificate, struct buf *out)
+static void append_consumers(const struct certificate *certificate, const char *about, struct buf *out)
 {
     if (certificate->are_consumers_unknown || certificate->consumers_confirmed + certificate->consumers_pending > 0)
-        buf_printf(out, "\nOnly node %" PRIu64 " states this:\n", certificate->issuer);
+        buf_printf(out, "\nOnly node %" PRIu64 " states this%s:\n", certificate->issuer, about);
 
     if (certificate->are_consumers_unknown)
         buf_append_string(
@@ -186,27 +239,36 @@ void summary_append_consumers(const struct certificate *certificate, struct buf 
                    certificate->consumers_pending);
 }
 
-void summary_append(const struct certificate *certificate, const struct selection *verified_names, struct buf *out)
+void summary_append_consumers(const struct certificate_proof *proof, struct buf *out)
 {
-    const struct certificate_statement *first = &certificate->parts[0].statement;
-    const struct delete_origin *origin = first->job == NULL ? &first->record->origin : &first->job->origin;
-    struct certificate_total total = certificate_sum(certificate);
+    for (uint32_t i = 0; i < proof->count; i++)
+        append_consumers(&proof->certificates[i], i == PROOF_OWN_CHANNELS ? " about the own channels" : "", out);
+}
 
+void summary_append_subject(const struct certificate_proof *proof, const struct verified_names *names, struct buf *out)
+{
+    const struct certificate_statement *first = &proof->certificates[0].parts[0].statement;
     if (first->job == NULL)
         append_delete(first->record, out);
     else
-        append_job(certificate, verified_names, out);
+        append_jobs(proof, names, out);
+}
 
+void summary_append_record(const struct certificate_proof *proof, struct buf *out)
+{
+    const struct certificate_statement *first = &proof->certificates[0].parts[0].statement;
+    const struct delete_origin *origin = first->job == NULL ? &first->record->origin : &first->job->origin;
+    struct certificate_total total = summary_sum(proof);
     append_optional_line("Asked by:", origin->operator_name, out);
     append_optional_line("Reason:", origin->reason, out);
 
-    begin_line("Deleted:", out);
-    append_utc_time(certificate_deleted_ms(certificate), out);
-    begin_line("Gone by:", out);
+    summary_begin_line("Deleted:", out);
+    append_utc_time(MAX(certificate_deleted_ms(&proof->certificates[0]), total.ended_ms), out);
+    summary_begin_line("Gone by:", out);
     append_utc_time(total.purged_ms, out);
     buf_printf(out, ", from the files of %s", client_plural(total.purged_nodes_count, "node").text);
 
-    append_remains(certificate, out);
+    append_remains(proof, out);
 }
 
 void summary_append_details(const struct certificate *certificate, struct buf *out)

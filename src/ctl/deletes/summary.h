@@ -7,13 +7,24 @@
 #include "certificate/certificate.h"
 #include "ctl/common/command.h"
 
-/* Appends what the certificate claims: "3 messages were erased from all nodes". */
-void summary_append_claim(const struct certificate *certificate, struct buf *out);
-/* Appends whose and which messages were erased, when, and what can remain. `verified_names` holds the user and
- * channel names that were verified against the job, or is NULL. */
-void summary_append(const struct certificate *certificate, const struct selection *verified_names, struct buf *out);
+/* The names that the reader has given, and that were verified against the proof. */
+struct verified_names {
+    struct selection selection;
+    struct bytes own_prefix; /* may be empty even for a case: its check does not need it */
+};
+
+/* Like certificate_sum, for all certificates of the proof. */
+struct certificate_total summary_sum(const struct certificate_proof *proof);
+/* Appends what the proof claims: "3 messages were erased from all nodes". */
+void summary_append_claim(const struct certificate_proof *proof, struct buf *out);
+/* Starts a new line with a label, padded so that the values of all lines are aligned. */
+void summary_begin_line(const char *label, struct buf *out);
+/* Appends whose and which messages were erased. Each line begins with a line end. `names` may be NULL. */
+void summary_append_subject(const struct certificate_proof *proof, const struct verified_names *names, struct buf *out);
+/* Appends who has asked for the erasure, when it was done, and what can remain. */
+void summary_append_record(const struct certificate_proof *proof, struct buf *out);
 /* Appends the numbers of consumers, if there are any. Only the issuer signs them, and the text says so. */
-void summary_append_consumers(const struct certificate *certificate, struct buf *out);
+void summary_append_consumers(const struct certificate_proof *proof, struct buf *out);
 /* Appends the details for --verbose: the id of the cluster, the nodes that could not sign because they were removed
  * from it, and a table of the nodes that have signed. */
 void summary_append_details(const struct certificate *certificate, struct buf *out);
@@ -26,10 +37,14 @@ void summary_append_details(const struct certificate *certificate, struct buf *o
 int ctl_read_salt(const char *path, struct buf *salt);
 /* Reads the file that --keys names, if that flag is given. Prints errors. */
 int ctl_read_keys(const struct ctl *ctl, struct buf *keys);
-/* Checks the certificate in a file as `certificate verify` does, and prints the result. `keys` comes from
- * ctl_read_keys. is_from_cluster means that the certificate was just received from the cluster, and so is trusted
- * without --keys. `leftovers` (leftovers.h) is added to JSON output, unless it is NULL. */
-int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, bool is_from_cluster,
-                           const json_t *leftovers);
+/* What `erase` knows beyond the proof. */
+struct erase_report {
+    const json_t *leftovers;  /* leftovers.h; may be NULL */
+    uint64_t backups_kept_ms; /* how long after the erasure a backup may have its messages; 0: there is no schedule */
+};
+/* Checks the proof in a file as `certificate verify` does, and prints the result. `keys` comes from ctl_read_keys.
+ * `report` is NULL, unless the proof was just received from the cluster. It is then trusted without --keys, and the
+ * output is short and ends with the verdict. */
+int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, const struct erase_report *report);
 
 #endif

@@ -334,7 +334,8 @@ static json_t *delete_details_json(const struct job_sum *job)
                              : NULL},
         {"channel_id", name_json(selected->channel_id, selected->withheld & SELECTION_CHANNEL_ID)},
         {"channel_prefix", name_json(selected->channel_prefix, selected->withheld & SELECTION_CHANNEL_PREFIX)},
-        {"forget_channels", selected->forget_channels ? json_true() : NULL});
+        {"forget_channels", selected->forget_channels ? json_true() : NULL},
+        {"case_id", selected->case_id.len > 0 ? jtree_bytes(selected->case_id) : NULL});
 
     for (uint32_t i = 0; i < operator_and_reason.count; i++)
         json_object_set_new(ret, operator_and_reason.table[i].name, jtree_bytes(*fields_bytes(operator_and_reason, i)));

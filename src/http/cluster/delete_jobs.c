@@ -104,7 +104,7 @@ static void begin_unless_in_all_slots(struct request *req)
 {
     struct beginning *beginning = req->state;
     beginning->is_repeated = job_sum_parts_count(&beginning->reading.sums[0]) > 0;
-    req->is_partly_applied = beginning->is_repeated;
+    req->is_partly_applied |= beginning->is_repeated;
     if (job_sum_parts_count(&beginning->reading.sums[0]) == job_all_slots_count(&beginning->reading))
         return_to_caller(req);
     else

@@ -114,6 +114,8 @@ static enum err export_next_messages(struct request *req, struct selected_export
     const struct msg_selected *found = &reads->answers[0].selected;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
+        if (!selection_walk_takes(&export->walk, channel->channel))
+            continue;
         selection_walk_count_channel(&export->walk, channel->channel);
         for (uint64_t k = 0; k < channel->count; k++)
             write_message(export, channel->channel, &channel->messages[k], &req->out);
@@ -164,6 +166,10 @@ static enum stream_next write_next_part(struct request *req)
             return break_stream(req, failed->err, failed->why.text);
     }
 
+    if (export->slot == export->slots_count && selection_walk_enter_own_channels(&export->walk)) {
+        export->slot = export->confirmed_end = 0;
+        return STREAM_AGAIN; /* the next part checks the rights for these channels */
+    }
     if (export->slot == export->slots_count) {
         export->has_written_totals = true;
         write_totals(export, &req->out);
@@ -207,6 +213,8 @@ static enum err read_cursor(struct request *req, struct selected_export *export,
     struct bytes text;
     struct cursor cursor;
     export->cursor_scope = cursor_scope_of_selection("export", &export->walk.query.selection);
+    if (export->walk.own_channels.channel_prefix.len > 0)
+        export->cursor_scope ^= cursor_scope_of_selection("own channels", &export->walk.own_channels);
     if (!query_find(&req->query, "cursor", &text))
         return OK;
 
@@ -224,8 +232,8 @@ static enum err read_cursor(struct request *req, struct selected_export *export,
     return OK;
 }
 
-/* Sets up the export of a selection, and confirms its first slots. */
-static void start_export(struct request *req, const struct selection *selection)
+/* Sets up the export of a selector, and confirms its first slots. */
+static void start_export(struct request *req, const struct selector *selector)
 {
     struct why why = {.err = OK};
     struct selected_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
@@ -234,7 +242,8 @@ static void start_export(struct request *req, const struct selection *selection)
     export->reads.may_forward = true;
     export->reads.is_linearizable = true; /* that node must confirm the slot too */
 
-    export->walk.query.selection = *selection;
+    export->walk.query.selection = selector->selection;
+    export->walk.own_channels = selector_own_channels(selector);
     export->walk.query.wants = MSG_SELECTED_MESSAGES;
     export->walk.query.rows_max = PART_ROWS;
     export->walk.query.max_bytes = PART_MAX_BYTES;
@@ -250,14 +259,16 @@ static void start_export(struct request *req, const struct selection *selection)
 void selector_export_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct selection selection = {0};
+    struct selector selector = {0};
     const struct jvalue *unused_body;
-    enum err err = selector_of_body(req, &unused_body, &selection, &why);
+    enum err err = selector_of_body(req, &unused_body, &selector, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
 
-    fields_keep(&req->arena, selection_fields(&selection)); /* copies its strings: the stream outlives the body */
-    start_export(req, &selection);
+    /* The stream outlives the body, so copy the strings. */
+    fields_keep(&req->arena, selection_fields(&selector.selection));
+    selector.own_prefix = arena_copy(&req->arena, selector.own_prefix);
+    start_export(req, &selector);
 }

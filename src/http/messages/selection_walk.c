@@ -13,6 +13,25 @@ static struct channel copy_channel(struct channel channel, uint8_t id[CHANNEL_ID
     return (struct channel){channel.type, bytes_of(id, channel.id.len)};
 }
 
+static bool is_own(const struct selection_walk *walk, struct channel channel)
+{
+    return walk->own_channels.channel_prefix.len > 0 && selection_has_channel(&walk->own_channels, channel);
+}
+
+bool selection_walk_takes(const struct selection_walk *walk, struct channel channel)
+{
+    return walk->is_in_own_channels == is_own(walk, channel);
+}
+
+bool selection_walk_enter_own_channels(struct selection_walk *walk)
+{
+    if (walk->own_channels.channel_prefix.len == 0 || walk->is_in_own_channels)
+        return false;
+    walk->is_in_own_channels = true;
+    walk->query.selection = walk->own_channels;
+    return true;
+}
+
 bool selection_walk_count_channel(struct selection_walk *walk, struct channel channel)
 {
     if (channel_is_equal(walk->last, channel))
@@ -30,6 +49,8 @@ void selection_walk_advance(struct selection_walk *walk, const struct msg_select
 
 void selection_walk_seek(struct selection_walk *walk, struct channel channel, uint64_t seq)
 {
+    if (is_own(walk, channel))
+        selection_walk_enter_own_channels(walk);
     walk->query.next = copy_channel(channel, walk->next_id);
     walk->query.next_seq = seq + 1;
     walk->last = copy_channel(channel, walk->last_id);

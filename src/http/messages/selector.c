@@ -62,16 +62,11 @@ static enum err check_all_or_condition(const struct jvalue *body, bool has_condi
         "'channel_id', 'channel_prefix', 'since' and 'before'");
 }
 
-enum err selector_of_body(struct request *req, const struct jvalue **ret_body, struct selection *ret, struct why *why)
+static enum err read_conditions(struct request *req, const struct jvalue *body, struct selection *ret, struct why *why)
 {
-    enum err err = json_fields_parse(req, ret_body, why);
-    if (err != OK)
-        return err;
-
-    const struct jvalue *body = *ret_body;
     const struct jvalue *user = jvalue_find(body, "from_uid");
     const struct jvalue *users = jvalue_find(body, "from_uids");
-    err = json_fields_channel_type(body, &ret->channel_type, why);
+    enum err err = json_fields_channel_type(body, &ret->channel_type, why);
     if (err == OK)
         err = json_fields_name(body, "channel_id", &ret->channel_id, why);
     if (err == OK)
@@ -86,4 +81,69 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
     if (err == OK)
         err = check_all_or_condition(body, has_condition, why);
     return err == OK ? check_selector(req, ret, why) : err;
+}
+
+/* Other characters, such as '-' and '.', also occur within names: "ann" is not the only owner of "ann-marie/". */
+static bool separates_parts(uint8_t c)
+{
+    return c == '/' || c == ':';
+}
+
+/* Returns whether the prefix has the name as a part, and the separator after it. */
+static bool has_name_as_part(struct bytes prefix, struct bytes name)
+{
+    for (size_t at = 0; at + name.len < prefix.len; at++)
+        if ((at == 0 || separates_parts(prefix.data[at - 1])) && separates_parts(prefix.data[at + name.len]) &&
+            bytes_is_equal(bytes_of(prefix.data + at, name.len), name))
+            return true;
+    return false;
+}
+
+/* Refuses an own prefix that may cover the channels of other people: "customers/ann" has those of Anna, and
+ * "customers/" is what a script makes of an empty variable. The texts have no names, because they can be logged. */
+static enum err check_own_prefix(const struct selector *selector, bool is_forced, struct why *why)
+{
+    const struct selection *selection = &selector->selection;
+    if (selection_count_users(selection) != 1 || selection_has_times(selection))
+        return why_set(why, ERR_BAD_PARAMETER, "'own_prefix' needs exactly one user, and no 'since' or 'before'");
+
+    if (selection_is_in_word(selector->own_prefix, selector->own_prefix.len - 1))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'own_prefix' must end with a separator such as '/', or it also covers all longer names");
+    if (!is_forced && !has_name_as_part(selector->own_prefix, selection->from_uid))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'own_prefix' may cover other people, because no part of it between '/' or ':' is the user's "
+                       "name; if all its channels are this user's, add 'force_prefix' (lethectl: --force-prefix)");
+    return OK;
+}
+
+/* Reads the members about the user's own channels. ret->selection has been read. */
+static enum err read_own_prefix(struct request *req, const struct jvalue *body, struct selector *ret, struct why *why)
+{
+    bool is_forced = false, has_type = false;
+    uint64_t type = 0;
+    enum err err = json_fields_name(body, "own_prefix", &ret->own_prefix, why);
+    if (err == OK)
+        err = json_fields_bool(body, "force_prefix", &is_forced, why);
+    if (err == OK)
+        err = json_fields_number(body, "own_channel_type", 0, UINT8_MAX, &type, &has_type, why);
+    if (err != OK)
+        return err;
+    if (ret->own_prefix.len == 0 && (is_forced || has_type))
+        return why_set(why, ERR_BAD_PARAMETER, "'force_prefix' and 'own_channel_type' need 'own_prefix'");
+    if (ret->own_prefix.len == 0)
+        return OK;
+
+    ret->own_channel_type = has_type ? type_filter_of((int)type) : ret->selection.channel_type;
+    struct selection own = selector_own_channels(ret);
+    err = check_own_prefix(ret, is_forced, why);
+    return err == OK ? check_selector(req, &own, why) : err;
+}
+
+enum err selector_of_body(struct request *req, const struct jvalue **ret_body, struct selector *ret, struct why *why)
+{
+    enum err err = json_fields_parse(req, ret_body, why);
+    if (err == OK)
+        err = read_conditions(req, *ret_body, &ret->selection, why);
+    return err == OK ? read_own_prefix(req, *ret_body, ret, why) : err;
 }

@@ -43,6 +43,8 @@ def restart_as(node, program):
 def finalize(cluster):
     level = told(cluster.nodes[0])[1]
     check(in_force(cluster) < level, "the level has risen before the upgrade was finalized")
+    case = {"from_uid": "nobody", "own_prefix": "nobody/", "erase": True}
+    check("finalize" in cluster.nodes[0].insist("POST", "/v1/messages:delete", case, expect=409).json["detail"])
     cluster.nodes[0].insist("POST", FINALIZE, {}, expect=202)
     wait_until(lambda: in_force(cluster) == level, PATIENCE, "the new level is in force")
 

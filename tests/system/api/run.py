@@ -35,6 +35,7 @@ MODULES = [
     "test_stored_fields",
     "test_lists",
     "test_leftovers",
+    "test_cases",
     "test_reply_sizes",
     "test_damaged_job",
     "test_members",

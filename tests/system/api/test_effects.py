@@ -24,6 +24,7 @@ VALUES = {
     **{"since": FIRST_MS + 2 * HOUR_MS, "before": FIRST_MS + 3 * HOUR_MS},
     **{"from_uid": HERE + "ann", "from_uids": [HERE + "ann"], "login_uid": HERE + "ann", "salt": "5a" * 16},
     **{"channel_type": 2, "channel_id": HERE + "a", "channel_prefix": HERE + "a"},
+    **{"own_prefix": HERE + "ann/", "own_channel_type": 3, "force_prefix": True},
     **{"max_age": "9999d", "max_idle": "9999d", "max_messages": 77, "max_bytes": 7777},
     **{"operator": "olga", "reason": "spam", "payload": "other", "payload_encoding": "base64"},
 }

@@ -74,7 +74,7 @@ def test_a_period_is_not_the_erasure_of_a_person(daemon):
     fill_days(client, (64, "room"), from_uid="partly")
     equal(lethectl(daemon, f"lethectl key list >{keys}")[0], 0)
     code, out, err = lethectl(daemon, f"lethectl erase partly --since {day(8)} --file {file} --keys {keys} --yes")
-    check(code == 0 and "only those of a limited time" in out.splitlines()[0], out, err)
+    check(code == 0 and "only those of a limited time" in out.splitlines()[-1], out, err)
 
     with open(file, encoding="utf-8") as text:
         job = json.load(text)["job"]

@@ -71,7 +71,6 @@ class Life:
         self.steal_keys()
 
     def erase_in_each_way(self):
-        self.node.insist("PUT", "/v1/consumers/search", {"channel_type": 2, "channel_prefix": "room-"}, expect=200)
         for room in range(6):
             self.send(f"room-{room}", "ann", 2)
         for user in ("bob", "\u00c9mile", "carl"):
@@ -87,8 +86,18 @@ class Life:
         period = ["--since", "2020-01-01T00:00:00Z", "--before", soon]
         self.erase("prefix", "eve", "--channel-type", "2", "--channel-prefix", "team-", *period)
         self.erase("nothing", "Carl")
+
+        self.node.insist("PUT", "/v1/consumers/search", {"channel_type": 2, "channel_prefix": "lobby"}, expect=200)
         self.certify("edit", "PUT", "lobby/messages/8", {"payload": "y", "expected_version": 1})
         self.certify("delete", "POST", "lobby/deletes", {"seqs": [9, 10], "reason": ODD_TEXT})
+        self.ctl("consumer", "remove", "search", "--yes")
+
+    def close_cases(self) -> None:
+        for user in "hal", "ida":
+            self.send(f"own:{user}:1", "agent", 2)
+            self.send("lobby", user)
+            self.erase(f"case-of-{user}", user, "--own-prefix", f"own:{user}:")
+        (self.folder / "keys-of-cases.txt").write_text(self.ctl("key", "list"))
 
     def replace_a_node(self):
         """db3 keeps its name, and gets the id 4 and another key."""
@@ -119,7 +128,8 @@ class Life:
 
     def live(self):
         try:
-            for step in (self.begin, self.grow, self.erase_in_each_way, self.replace_a_node, self.restore):
+            erasures = self.erase_in_each_way, self.close_cases
+            for step in (self.begin, self.grow, *erasures, self.replace_a_node, self.restore):
                 step()
         finally:
             self.cluster.close()

@@ -326,6 +326,40 @@ def add_forgeries_with_one_key(vectors):
     vectors.expect("cannot-be-checked", "old-and-new-key-of-db3.json", vectors.write("keys-renamed.txt", keys))
 
 
+def add_cases(vectors: Vectors) -> None:
+    vectors.section("The proof of a case")
+    keys, salt = "keys-of-cases.txt", vectors.read("case-of-hal.json.salt")
+    for verdict, names in (
+        ("valid", ""),
+        ("valid", "--from-uid hal"),
+        ("valid", "--from-uid hal --own-prefix own:hal:"),
+        ("other-names", "--from-uid ida"),
+        ("other-names", "--from-uid hal --own-prefix own:ida:"),
+        ("other-names", "--own-prefix own:hal:"),
+        ("other-names", "--channel-prefix own:hal:"),
+    ):
+        vectors.expect(verdict, "case-of-hal.json", keys, names)
+    vectors.expect("other-names", "job.json", names="--from-uid ann --own-prefix room-")
+    vectors.expect("cannot-be-checked", "case-of-hal.json", "keys-empty.txt")
+
+    hal, ida = (json.loads(vectors.read(f"case-of-{user}.json")) for user in ("hal", "ida"))
+    user, own = hal["user"], hal["own_channels"]
+    alone = Forgery(own, vectors.keys).signed_by(9, key="own").document
+    for verdict, name, content in (
+        ("cannot-be-checked", "only-user", user),
+        ("cannot-be-checked", "only-own-channels", own),
+        ("cannot-be-checked", "part-of-an-own-key", hal | {"own_channels": alone}),
+        ("forged", "part-missing", without(["own_channels"], hal)),
+        ("forged", "part-twice", hal | {"own_channels": user}),
+        ("forged", "parts-swapped", hal | {"user": own, "own_channels": user}),
+        ("forged", "part-of-another", hal | {"own_channels": ida["own_channels"]}),
+        ("forged", "part-changed", hal | {"own_channels": own | {"claim": "All backups were erased too."}}),
+        ("forged", "new-field", hal | {"note": "All backups were erased too."}),
+    ):
+        vectors.write(f"case-{name}.json.salt", salt)
+        vectors.expect(verdict, vectors.write(f"case-{name}.json", json.dumps(content)), keys, "--from-uid hal")
+
+
 def make(folder):
     with tempfile.TemporaryDirectory(prefix="lethe-vectors-") as scratch:
         keys = Life(folder, scratch).live().stolen | {"own": pathlib.Path(scratch, "own.pem")}
@@ -341,6 +375,7 @@ def make(folder):
         add_changes_of_the_cluster(vectors)
         add_changes_without_a_key(vectors)
         add_forgeries_with_one_key(vectors)
+        add_cases(vectors)
     vectors.write("verdicts.txt", "\n".join(["# VERDICT CERTIFICATE KEYS [NAMES]", *vectors.lines, ""]))
 
 

@@ -290,7 +290,7 @@ def test_user(cluster):
     erase = ("erase", "ann/1", "--yes", "--reason", "gdpr", "--file", os.path.join(cluster.directory, "ann.json"))
     code, out, err = ctl(cluster, *erase, "--wait=1s")
     check(code == 7 and "repeat this command" in err, f"{code} {out} {err}")
-    job = re.search(r"lethectl job wait (delete-\w+)", err)[1]
+    job = re.search(r"OPEN: delete messages (delete-\w+)", err)[1]
     retry(lambda: ctl(cluster, "messages", "export", "--from-uid", "ann/1")[:2] == (0, ""), 60, "no messages are left")
     retry(
         lambda: f"waits for node {asked[0]} (it is down)" in ctl(cluster, "job", "wait", job, "--wait=1s")[2],
@@ -299,9 +299,8 @@ def test_user(cluster):
     )
     cluster.node(asked[0]).start().wait_ready()
     out = retry(lambda: good(cluster, *erase), 60, "the erasure continues")
-    check(
-        out.startswith(f"VALID: {count:,} messages were erased") and "Whose:       ann/1\n" in out and job in out, out
-    )
+    check(out.endswith(f"\nVALID: {count:,} messages were erased from all nodes.\n"), out)
+    check("Whose:       ann/1\n" in out and job in out, out)
     out = good(cluster, "messages", "delete", "--from-uid", "ann/1", "--yes", "--block")
     check(out.startswith("deleted 0 messages of ann/1 on all nodes\n"), out)
     code, _, err = ctl(cluster, "send", "2/user-1", "x", "--from-uid", "ann/1")

@@ -4,6 +4,6 @@
 
 #include "unit.h"
 
-unit_suite suite_key, suite_verify, suite_canonical;
+unit_suite suite_key, suite_verify, suite_canonical, suite_proof;
 
 #endif

@@ -152,7 +152,7 @@ START_TEST(the_summary_says_that_one_node_counts_the_consumers)
     found.issuer = 2;
     found.consumers_confirmed = 7;
     found.consumers_pending = 0;
-    summary_append_consumers(&found, &out);
+    summary_append_consumers(&(struct certificate_proof){.certificates = {found}, .count = 1}, &out);
     ck_assert_str_eq(buf_string(&out),
                      "\nOnly node 2 states this:\n"
                      "- Consumers that say that they have deleted their copies: 7. No node can check that.\n");

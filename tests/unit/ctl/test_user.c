@@ -142,7 +142,8 @@ START_TEST(erase_continues_its_job)
     probe.rows[3] = asked.rows[0];
     ck_assert_msg(PROBE(&probe, ERASE) == CTL_OK, "%s", probe.err);
     ck_assert_msg(probe_told(&probe, "after the job began, and remain: 12 messages of ann"), "%s", probe.err);
-    ck_assert(probe_said(&probe, "VALID: 2,514 messages were erased from all nodes.\n\nWhose:       ann\n"));
+    ck_assert(probe_said(&probe, "Whose:       ann\n"));
+    ck_assert_str_eq(strstr(probe.out, "VALID"), "VALID: 2,514 messages were erased from all nodes.\n");
     ck_assert_int_eq(
         PROBE(&probe, "certificate", "verify", path, "--channel-type=0", "--channel-prefix=room-", "--from-uid", "bob"),
         CTL_REFUSED);
