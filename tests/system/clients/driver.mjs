@@ -115,9 +115,9 @@ export function driverOf(lethe) {
       reply = { result: (await settle(result, take)) ?? null, position: result?.position };
     } catch (error) {
       if (!(error instanceof lethe.LetheError)) throw error;
-      const { problem, retryKey, jobId } = error;
+      const { problem, retryKey, jobId, salt } = error;
       const text = error.stack + JSON.stringify(error);
-      reply = { error: [error.name, error.code], text, problem, retry_key: retryKey, job_id: jobId };
+      reply = { error: [error.name, error.code], text, problem, retry_key: retryKey, job_id: jobId, salt };
     }
     const state = {
       cache: Object.fromEntries([...copies].map(([channel, copy]) => [channel, JSON.parse(copy)])),

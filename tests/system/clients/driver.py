@@ -184,7 +184,7 @@ async def perform(commands, name, arguments, options, take):
             result = method(*map(argument_of, arguments), **options)
             return {"result": await settle(result, take), "position": getattr(result, "position", None)}
         except lethe.LetheError as error:
-            members = {name: getattr(error, name, None) for name in ("problem", "retry_key", "job_id")}
+            members = {name: getattr(error, name, None) for name in ("problem", "retry_key", "job_id", "salt")}
             return {"error": [type(error).__name__, error.code], "text": repr(error), **members}
         except TypeError as error:
             if "unexpected keyword argument" not in str(error):

@@ -8,6 +8,7 @@ import pathlib
 import time
 import urllib.parse
 import zlib
+from typing import Any
 
 from tests.lib import LETHECTL, LETHED, check, equal, retry, run, wait_until
 from tests.lib.certificates import verdict
@@ -91,10 +92,21 @@ def test_copies_follow_edits_deletes_and_erasure(nodes, call):
     call("delete", room, seqs[4])
     equal(copies(), ([3, 40], 3, [1, 2, 3, 40]))
     equal([one["event"] for one in call("tail", room, position=position, take=2)], ["delete", "edit"])
-    erasure = call("erase", user, forget_channels=True, reason='L\u00f6schung "\U0001f600"')
-    check(json.loads(erasure["certificate"])["job"]["forget_channels"])
-    check_certificate(nodes, call, erasure["certificate"], erasure["salt"], "--from-uid", user)
+
+    # The erasure waits for the consumer, which confirms it only when the copies are brought up to date.
+    options = {"prefix": room, "forget_channels": True, "reason": 'L\u00f6schung "\U0001f600"'}
+    equal(call.error("erase", user, wait=0, **options)[0], "OutcomeUnknown")
+    salt, job_id = call.last["salt"], call.last["job_id"]
+    check(call("job", job_id, wait_for="purged", wait=120)["purged_everywhere"])
+    equal(call.error("erase", user, salt=salt, wait=0, **options)[0], "OutcomeUnknown")
     equal(copies(), ([], 0, []))
+
+    erasure = call("erase", user, salt=salt, **options)
+    equal(json.loads(erasure["certificate"])["consumers"], {"confirmed_count": 1, "pending_count": 0})
+    check(json.loads(erasure["certificate"])["job"]["forget_channels"])
+    place = "--channel-type", "3", "--channel-prefix", call.name
+    check_certificate(nodes, call, erasure["certificate"], salt, "--from-uid", user, *place)
+    call("remove_consumer", call.name)
 
 
 def test_lost_replies(nodes, call):
@@ -182,6 +194,7 @@ def test_errors_inside_a_200_and_replies_of_strangers(nodes, call):
         faults.append(instead(404))  # only Lethe can say that the store must be cleared
         equal(call.error("feed", call.name, "$store", prefix=rooms[0]), ["NotFound", "http_error"])
         equal(payloads(call.last["rows"]), [1])
+    call("remove_consumer", call.name)  # later erasures would wait for it
 
 
 def test_the_clock_of_a_device_only_hides(nodes, call):
@@ -512,6 +525,36 @@ def test_an_erasure_that_has_not_finished_fails(nodes, call):
         faults += [intact, pending]
         equal(call.error("erase", user, wait=0), ["OutcomeUnknown", "conflict"])
         check(call("job_certificate", call.last["job_id"], wait=120))
+
+
+def test_a_case_closes_when_its_consumers_have_confirmed(nodes: Any, call: Any) -> None:
+    user = f"case-{call.name}"
+    own, consumer = f"12/own/{user}/", f"/v1/consumers/{user}"
+    for room, sender in ((own + "1", user), (own + "2", "agent"), (f"13/{user}", user), (f"12/own/{user}x/1", "agent")):
+        call.fill(room, 1, sender)
+    equal(sorted(one["channel"] for one in call("export", user, own_prefix=own)), [own + "1", own + "2", f"13/{user}"])
+    equal(call("count", user, own_prefix=own)["own_channels"]["message_count"], 2)
+    for wrong in (own[:-1], "12/own/", "12/", None):
+        equal(call.error("erase", user, own_prefix=wrong)[0], "Invalid", wrong)
+    equal(call("count", user, own_prefix="12/own/x/", force_prefix=True)["message_count"], 2)
+
+    nodes.node(1).insist("PUT", consumer, {"channel_type": 12, "channel_prefix": own[3:]}, expect=200)
+    salt = None
+
+    def waits_only_for_the_consumer() -> bool:
+        nonlocal salt
+        equal(call.error("erase", user, own_prefix=own, salt=salt, wait=0)[0], "OutcomeUnknown")
+        salt = call.last["salt"]
+        return f"have not confirmed: {user}" in call.last["problem"]["detail"]
+
+    try:
+        wait_until(waits_only_for_the_consumer, 120, "the nodes have purged", pause=0.3)
+    finally:
+        call("remove_consumer", user)
+    erasure = call("erase", user, own_prefix=own, salt=salt)
+    equal(json.loads(erasure["certificate"])["own_channels"]["total"]["message_count"], 2)
+    check_certificate(nodes, call, erasure["certificate"], salt, "--from-uid", user, "--own-prefix", own[3:])
+    equal([one["channel"] for one in call("channels", f"12/own/{user}")], [f"12/own/{user}x/1"])
 
 
 def test_a_legal_hold(_nodes, call):

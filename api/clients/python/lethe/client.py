@@ -20,6 +20,7 @@ from .parameters import (
     duration_of,
     filter_members,
     given,
+    own_members,
     path_of,
     period_members,
     seconds,
@@ -495,6 +496,8 @@ class AsyncClient:
         since: Time | Unset = ...,
         before: Time | Unset = ...,
         all: bool = False,
+        own_prefix: str | Unset = ...,
+        force_prefix: bool = False,
     ) -> Counts:
         """Counts the messages that meet all given conditions. They are what `start_delete` would delete.
 
@@ -502,9 +505,11 @@ class AsyncClient:
         channel, prefix: a token for a prefix must give one of them.
         since, before: the messages from the first time on, and from before the second.
         all: every message of the cluster. It must be True if there is no condition, and only then.
+        own_prefix: such as "2/customers/ann/". It adds all that anyone wrote in these channels of one user.
+        force_prefix: accepts an own_prefix that does not have the user's name between "/" or ":".
         A condition that is None is refused, so that a missing value cannot select more than was meant.
         """
-        selector = selector_of(from_uid, channel, prefix, since, before, all)
+        selector = selector_of(from_uid, channel, prefix, since, before, all) | own_members(own_prefix, force_prefix)
         request = Request("POST", "/v1/messages:count", selector, expect="message_count", silence=SCAN_TIME)
         counts: Counts = await self._net.read(request)
         return counts
@@ -518,9 +523,12 @@ class AsyncClient:
         since: Time | Unset = ...,
         before: Time | Unset = ...,
         all: bool = False,
+        own_prefix: str | Unset = ...,
+        force_prefix: bool = False,
     ) -> AsyncStream[ExportedMessage]:
         """Yields the messages that `count` would count, each once. Those of one channel are in order."""
-        return self._stream(Export(self._net, selector_of(from_uid, channel, prefix, since, before, all)))
+        selector = selector_of(from_uid, channel, prefix, since, before, all) | own_members(own_prefix, force_prefix)
+        return self._stream(Export(self._net, selector))
 
     async def erase(
         self,
@@ -529,26 +537,33 @@ class AsyncClient:
         channel: str | Unset = ...,
         prefix: str | Unset = ...,
         all: bool = False,
+        own_prefix: str | Unset = ...,
+        force_prefix: bool = False,
         block: bool = False,
         forget_channels: bool = False,
         reason: str | None = None,
         operator: str | None = None,
-        wait: float = 300,
+        salt: str | None = None,
+        wait: float = 3600,
     ) -> Erasure:
         """Removes the messages that `count` would count from every file of every node, and returns the certificate.
+
+        It returns when the nodes, the schedule of backups and all consumers have confirmed.
 
         It takes no times, so that it never returns after it has spared some messages of a user. For a period, use
         `start_delete` with `erase`.
 
         block: refuses later messages of the user.
         forget_channels: also removes the selected channels that are then empty, with their names.
+        own_prefix: these channels are removed too, with their names.
+        salt: only that of an OutcomeUnknown, to continue its erasure. That spares the messages that came since.
 
-        Raises OutcomeUnknown after `wait` seconds, for example while a node is down; the erasure continues. Raises Held
-        if a legal hold keeps some messages, and Incomplete if the job is cancelled.
+        Raises OutcomeUnknown after `wait` seconds, and says there what is open; the erasure continues. Raises Held if a
+        legal hold keeps some messages, and Incomplete if a job is cancelled.
         """
-        body = selector_of(from_uid, channel, prefix, ..., ..., all)
+        body = selector_of(from_uid, channel, prefix, ..., ..., all) | own_members(own_prefix, force_prefix)
         body |= {"block": block, "forget_channels": forget_channels, "reason": reason, "operator": operator}
-        return await writes.erase(self._net, body, seconds("wait", wait))
+        return await writes.erase(self._net, body, salt, seconds("wait", wait))
 
     async def start_delete(
         self,

@@ -63,7 +63,7 @@ class OutcomeUnknown(LetheError):
     - send, batch, send_many: repeat the call with `retry_key` as its `client_msg_no`.
     - clear, delete_before, delete_since, clamp: pass `problem["ranges"]` to delete_ranges. A repetition could select
       later messages.
-    - erase: if `job_id` is set, the job continues. Keep `salt`, and ask job_certificate.
+    - erase: if `job_id` is set, the erasure continues. To wait for it again, repeat the call with `salt`.
     - request: repeat the call only if the route is idempotent.
     - Otherwise, repeat the call.
     """

@@ -135,6 +135,15 @@ def duration_of(value: Duration | None) -> str | None:
     return value
 
 
+def own_members(own_prefix: str | Unset, force_prefix: bool) -> Members:
+    """The node checks that the prefix fits the user."""
+    require(isinstance(force_prefix, bool), "'force_prefix' must be True or False")
+    members: Members = {"force_prefix": True} if force_prefix else {}
+    if not isinstance(own_prefix, Unset):
+        members["own_channel_type"], members["own_prefix"] = split(own_prefix)
+    return members
+
+
 def selector_of(
     from_uid: Users | Unset,
     channel: str | Unset,

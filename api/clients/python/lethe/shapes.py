@@ -157,10 +157,14 @@ class Channel(TypedDict):
     retention: NotRequired[ChannelRetention]  # only in lists
 
 
-class Counts(TypedDict):
+class PartCounts(TypedDict):
     message_count: int
     channel_count: int
+
+
+class Counts(PartCounts):
     bytes: int
+    own_channels: NotRequired[PartCounts]  # with own_prefix: the part of the counts that is in those channels
 
 
 class StartedJob(TypedDict):
@@ -170,6 +174,7 @@ class StartedJob(TypedDict):
 
 class Erasure(StartedJob):
     certificate: str  # JSON; store it whole, as text or as a JSON value
+    own_channels_job_id: NotRequired[str]  # with own_prefix; `certificate` then covers both jobs
 
 
 class Job(TypedDict):

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Writes that take more than one request, or whose reply must be checked before it counts as a success."""
 import contextlib
+import json
 import secrets
 import time
 from collections.abc import Iterable, Mapping
@@ -129,12 +130,14 @@ async def remove(net: Transport, path: str) -> None:
             raise
 
 
+async def begin_jobs(net: Transport, body: Members, salt: str) -> Json:
+    return await net.write(Request("POST", "/v1/messages:delete", given(body | {"salt": salt}), expect="id"))
+
+
 async def start_job(net: Transport, body: Members) -> StartedJob:
     """The salt is new for each call. With an old one, the server would return the old job and delete nothing."""
     salt = new_key()
-    request = Request("POST", "/v1/messages:delete", given(body | {"salt": salt}), expect="id")
-    job = await net.write(request)
-    return {"job_id": job["id"], "salt": salt}
+    return {"job_id": (await begin_jobs(net, body, salt))["id"], "salt": salt}
 
 
 async def state(net: Transport, path: str, expect: str, wait_for: str | None, wait: float) -> Json:
@@ -182,16 +185,38 @@ def job_path(job_id: str) -> str:
     return "/v1/jobs/" + segment("job_id", job_id)
 
 
-async def erase(net: Transport, body: Members, wait: float) -> Erasure:
+async def confirmed_certificate(net: Transport, job_id: str, end: float) -> str:
+    """Returns a certificate in which no consumer is pending. The node itself waits only for nodes and backups."""
+    while True:
+        text = await certificate(net, job_path(job_id), end - time.monotonic(), job_id)
+        consumers = json.loads(text).get("consumers", {"pending_count": 0})
+        if consumers and consumers["pending_count"] == 0:
+            return text
+
+        job = await state(net, job_path(job_id), "state", "confirmed", end - time.monotonic())
+        if not job.get("confirmed_everywhere"):
+            names = [one["name"] for one in job.get("consumers", []) if one["state"] != "confirmed"]
+            detail = "these consumers have not confirmed: " + (", ".join(names) or "some that this token does not see")
+            raise Conflict(problem_of("conflict", detail, 409))
+        await net.waiter.wait(None, timeout=PAUSE)
+
+
+async def erase(net: Transport, body: Members, salt: str | None, wait: float) -> Erasure:
     end = time.monotonic() + wait
-    job = await start_job(net, body | {"erase": True})
+    salt = new_key() if salt is None else salt
+    begun = await begin_jobs(net, body | {"erase": True}, salt)
     try:
-        text = await certificate(net, job_path(job["job_id"]), end - time.monotonic(), job["job_id"])
+        text = await confirmed_certificate(net, begun["id"], end)
+        erasure: Erasure = {"job_id": begun["id"], "salt": salt, "certificate": text}
+        if "own_prefix" in body:
+            erasure["own_channels_job_id"] = begun["own_channels_job_id"]
+            own = await confirmed_certificate(net, begun["own_channels_job_id"], end)
+            erasure["certificate"] = f'{{"format":"lethe-case-certificate-1","user":{text},"own_channels":{own}}}\n'
+        return erasure
     except (Held, Incomplete):
         raise
-    except LetheError as error:  # the detail of a Conflict names the nodes that have not finished
+    except LetheError as error:  # the detail of a Conflict says what is open
         unknown = OutcomeUnknown(error.problem)
-        unknown.job_id = job["job_id"]
-        unknown.salt = job["salt"]
+        unknown.job_id = begun["id"]
+        unknown.salt = salt
         raise unknown from None
-    return {"job_id": job["job_id"], "salt": job["salt"], "certificate": text}

@@ -23,6 +23,7 @@ import type {
   ListOptions,
   LoadOlderOptions,
   NewMessage,
+  OwnChannels,
   RangeOptions,
   RequestOptions,
   RetentionOptions,
@@ -41,6 +42,7 @@ import type {
 } from "./options.js";
 import {
   type Members,
+  OWN,
   PLACE,
   SELECTOR,
   durationOf,
@@ -376,8 +378,8 @@ export class Client {
   // count("ann"), count(new Set(["ann", "bob"]), { prefix: "2/" }), count(ANY_USER, { prefix: "2/", before: date }).
 
   /** Counts the selected messages. They are what `startDelete` would delete. */
-  async count(users: Users, selector: Selector = {}): Promise<Counts> {
-    only(selector, SELECTOR);
+  async count(users: Users, selector: Selector & OwnChannels = {}): Promise<Counts> {
+    only(selector, [...SELECTOR, ...OWN]);
     return this.net().read({
       method: "POST",
       path: "/v1/messages:count",
@@ -389,23 +391,24 @@ export class Client {
   }
 
   /** Yields the selected messages, each once. Those of one channel are in order. */
-  export(users: Users, selector: Selector = {}): Stream<ExportedMessage> {
-    only(selector, SELECTOR);
+  export(users: Users, selector: Selector & OwnChannels = {}): Stream<ExportedMessage> {
+    only(selector, [...SELECTOR, ...OWN]);
     return streamOf(new Export(this.net(), selectorMembers(users, selector)), selector.signal);
   }
 
   /**
-   * Removes the selected messages from every file of every node, and returns the certificate.
+   * Removes the selected messages from every file of every node, and returns the certificate. It returns when the
+   * nodes, the schedule of backups and all consumers have confirmed. The channels of `ownPrefix` lose their names too.
    *
    * It takes no times, so that it never returns after it has spared some messages of a user. For a period, use
    * `startDelete` with `erase`.
    *
-   * Throws OutcomeUnknown after `wait`, for example while a node is down; the erasure continues. Throws Held if a legal
-   * hold keeps some messages, and Incomplete if the job is cancelled.
+   * Throws OutcomeUnknown after `wait`, and says there what is open; the erasure continues. Throws Held if a legal
+   * hold keeps some messages, and Incomplete if a job is cancelled.
    */
   async erase(users: Users, options: EraseOptions = {}): Promise<Erasure> {
-    only(options, [...PLACE, ...JOB, "wait"]);
-    return writes.erase(this.net(), users, options, milliseconds("wait", options.wait ?? 300_000));
+    only(options, [...PLACE, ...OWN, ...JOB, "salt", "wait"]);
+    return writes.erase(this.net(), users, options, milliseconds("wait", options.wait ?? 3_600_000));
   }
 
   /** Starts a job that deletes the selected messages, and does not wait for it. */

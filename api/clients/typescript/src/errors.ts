@@ -70,7 +70,7 @@ export class Unavailable extends LetheError {
  *
  * - send, batch, sendMany: repeat the call with `retryKey` as its `clientMsgNo`.
  * - clear, deleteBefore, clamp: pass `problem.ranges` to deleteRanges. A repetition could select later messages.
- * - erase: if `jobId` is set, the job continues. Keep `salt`, and ask jobCertificate.
+ * - erase: if `jobId` is set, the erasure continues. To wait for it again, repeat the call with `salt`.
  * - request: repeat the call only if the route is idempotent.
  * - Otherwise, repeat the call.
  */

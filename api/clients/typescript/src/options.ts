@@ -202,6 +202,13 @@ export interface Selector extends CallOptions {
   all?: boolean;
 }
 
+export interface OwnChannels {
+  /** Such as "2/customers/ann/". It adds all that anyone wrote in these channels of one user. */
+  ownPrefix?: string;
+  /** Accepts an `ownPrefix` that does not have the user's name between "/" or ":". */
+  forcePrefix?: boolean;
+}
+
 export interface JobOptions extends Selector, LogOptions {
   /** Refuses later messages of the user. */
   block?: boolean;
@@ -214,8 +221,10 @@ export interface StartDeleteOptions extends JobOptions {
   erase?: boolean;
 }
 
-export interface EraseOptions extends Omit<JobOptions, "since" | "before"> {
-  /** The call throws OutcomeUnknown after this time, and the erasure continues. Default: 300,000. */
+export interface EraseOptions extends Omit<JobOptions, "since" | "before">, OwnChannels {
+  /** Only that of an OutcomeUnknown, to continue its erasure. That spares the messages that came since. */
+  salt?: string;
+  /** The call throws OutcomeUnknown after this time, and the erasure continues. Default: 3,600,000. */
   wait?: number;
 }
 

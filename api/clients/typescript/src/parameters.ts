@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Checks the arguments of calls, and turns them into parts of requests.
 import { demand } from "./errors.js";
-import { ANY_USER, type Duration, type Selector, type Time, type Users } from "./options.js";
+import { ANY_USER, type Duration, type OwnChannels, type Selector, type Time, type Users } from "./options.js";
 import { type Json, hasLoneSurrogate, kindOf } from "./payloads.js";
 
 export type Members = Record<string, unknown>;
@@ -15,6 +15,7 @@ const BAD_CHANNEL =
 
 export const PLACE = ["channel", "prefix", "all"] as const;
 export const SELECTOR = [...PLACE, "since", "before"] as const;
+export const OWN = ["ownPrefix", "forcePrefix"] as const;
 
 /** Refuses unknown options. A misspelt `dryRun` would otherwise delete. */
 export function only<T extends object>(options: T, names: readonly (keyof T & string)[]): void {
@@ -116,7 +117,7 @@ function userMembers(users: Users): Members {
   return { from_uid: users };
 }
 
-export function selectorMembers(users: Users, selector: Selector): Members {
+export function selectorMembers(users: Users, selector: Selector & OwnChannels): Members {
   const members = userMembers(users);
   if (selector.all) members.all = selector.all;
   if ("channel" in selector) {
@@ -126,5 +127,9 @@ export function selectorMembers(users: Users, selector: Selector): Members {
   if ("prefix" in selector) Object.assign(members, prefixMembers(selector.prefix));
   Object.assign(members, timeMembers(selector));
   demand(Object.keys(members).length > 0, "with ANY_USER, give 'channel', 'prefix', a time, or 'all: true'");
+
+  // The node checks that the prefix fits the user.
+  if ("ownPrefix" in selector) [members.own_channel_type, members.own_prefix] = split(selector.ownPrefix);
+  if (selector.forcePrefix) members.force_prefix = selector.forcePrefix;
   return members;
 }

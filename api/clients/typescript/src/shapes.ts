@@ -136,6 +136,8 @@ export interface Counts {
   message_count: number;
   channel_count: number;
   bytes: number;
+  /** With `ownPrefix`: the part of the counts that is in those channels. */
+  own_channels?: { message_count: number; channel_count: number };
 }
 
 export interface StartedJob {
@@ -147,6 +149,8 @@ export interface StartedJob {
 export interface Erasure extends StartedJob {
   /** JSON. Store it whole, as text or as a JSON value. */
   certificate: string;
+  /** With `ownPrefix`. The certificate then covers both jobs. */
+  own_channels_job_id?: string;
 }
 
 export interface Job {

@@ -16,6 +16,7 @@ import type {
   AddressedMessage,
   BatchOptions,
   DeleteOptions,
+  EraseOptions,
   JobOptions,
   NewMessage,
   StateOptions,
@@ -174,22 +175,26 @@ export async function remove(net: Transport, path: string, signal?: AbortSignal)
 }
 
 /**
- * The salt is new for each call. With an old one, the server would return the old job and delete nothing.
+ * The salt is new for each erasure. With an old one, the server would return the old job and delete nothing.
  * Without `crypto`, the server chooses the salt, and a retry starts a second job for the same messages.
  */
+async function beginJobs(net: Transport, users: Users, options: EraseOptions, erase?: boolean): Promise<Json> {
+  const { block, forgetChannels, reason, operator, signal } = options;
+  const salt = options.salt ?? newSecret();
+  const selector = selectorMembers(users, options);
+  const body = { ...selector, erase, block, forget_channels: forgetChannels, reason, operator, salt };
+  const begun = await net.write({ method: "POST", path: "/v1/messages:delete", body, expect: "id", signal });
+  return { ...begun, salt: salt ?? begun.salt };
+}
+
 export async function startJob(
   net: Transport,
   users: Users,
   options: JobOptions,
   erase?: boolean,
 ): Promise<StartedJob> {
-  const { block, forgetChannels, reason, operator, signal } = options;
-  const salt = newSecret();
-  const selector = selectorMembers(users, options);
-  const body = { ...selector, erase, block, forget_channels: forgetChannels, reason, operator, salt };
-  const call: Call = { method: "POST", path: "/v1/messages:delete", body, expect: "id", signal };
-  const job = await net.write(call);
-  return { job_id: job.id, salt: salt ?? job.salt };
+  const { id, salt } = await beginJobs(net, users, options, erase);
+  return { job_id: id, salt };
 }
 
 /** Reads a delete or a job, until it has reached the state `waitFor` or the time `wait` has passed. */
@@ -253,16 +258,39 @@ export async function certificate(net: Transport, path: string, wait: number, si
   }
 }
 
-export async function erase(net: Transport, users: Users, options: JobOptions, wait: number): Promise<Erasure> {
+/** Returns a certificate in which no consumer is pending. The node itself waits only for nodes and backups. */
+async function confirmedCertificate(net: Transport, jobId: string, end: number, signal?: AbortSignal): Promise<string> {
+  while (true) {
+    const text = await certificate(net, jobPath(jobId), end - now(), signal);
+    const { consumers } = JSON.parse(text);
+    if (consumers === undefined || consumers?.pending_count === 0) return text;
+
+    const wait = Math.max(end - now(), 0);
+    const job = await state(net, jobPath(jobId), "state", { waitFor: "confirmed", wait, signal });
+    if (!job.confirmed_everywhere) {
+      const pending: Json[] = (job.consumers ?? []).filter((one: Json) => one.state !== "confirmed");
+      const names = pending.map((one) => one.name).join(", ") || "some that this token does not see";
+      throw new Conflict(problemOf("conflict", `these consumers have not confirmed: ${names}`, 409));
+    }
+    await sleep(PAUSE, signal);
+  }
+}
+
+export async function erase(net: Transport, users: Users, options: EraseOptions, wait: number): Promise<Erasure> {
   const end = now() + wait;
-  const job = await startJob(net, users, options, true);
+  const { id, salt, own_channels_job_id } = await beginJobs(net, users, options, true);
   try {
-    return { ...job, certificate: await certificate(net, jobPath(job.job_id), end - now(), options.signal) };
+    const text = await confirmedCertificate(net, id, end, options.signal);
+    if (!("ownPrefix" in options)) return { job_id: id, salt, certificate: text };
+
+    const own = await confirmedCertificate(net, own_channels_job_id, end, options.signal);
+    const proof = `{"format":"lethe-case-certificate-1","user":${text},"own_channels":${own}}\n`;
+    return { job_id: id, salt, certificate: proof, own_channels_job_id };
   } catch (error) {
     if (error instanceof Held || error instanceof Incomplete) throw error;
     if (!(error instanceof LetheError) && !options.signal?.aborted) throw error;
-    // The detail of a Conflict names the nodes that have not finished.
+    // The detail of a Conflict says what is open.
     const problem = error instanceof LetheError ? error.problem : problemOf("aborted", "the call was aborted");
-    throw Object.assign(new OutcomeUnknown(problem), { jobId: job.job_id, salt: job.salt });
+    throw Object.assign(new OutcomeUnknown(problem), { jobId: id, salt });
   }
 }
