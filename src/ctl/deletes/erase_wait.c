@@ -56,6 +56,21 @@ static void add_pending_consumers(struct erase_wait *wait, const json_t *status)
     }
 }
 
+/* Adds when the schedule last worked, from which the operator can tell whether it is dead. */
+static void add_last_backup(struct erase_wait *wait, const json_t *status)
+{
+    const json_t *backups = json_object_get(status, "backups");
+    if (jtree_get_bool(backups, "saved", true) || !jtree_get_bool(status, "purged_everywhere", false))
+        return;
+
+    struct buf text = BUF_INIT;
+    uint64_t saved_ms = jtree_get_u64(backups, "last_saved_at", 0);
+    buf_append_string(&text, saved_ms == 0 ? "the schedule has saved no backup yet" : "the schedule last saved at ");
+    if (saved_ms != 0)
+        ctl_append_time(saved_ms, &text);
+    add_open(wait, &text);
+}
+
 /* Adds the cause from a reply that refuses the certificate. */
 static void add_refusal(struct erase_wait *wait, struct bytes body)
 {
@@ -148,6 +163,7 @@ static enum erase_outcome look(struct ctl *ctl, struct erase_wait *wait, uint64_
             fetch_certificate(ctl, wait, job, is_closed ? wait_ms : 1) != CTL_OK)
             return ERASE_UNKNOWN;
         if (job->certificate.len == 0) {
+            add_last_backup(wait, job->status);
             add_pending_consumers(wait, job->status);
             is_closed = false;
         }

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """A selector with `own_prefix`, and `lethectl erase` with it. tests/cluster/cases/closed_case.py searches the files."""
+import datetime
 import json
 import os
 from typing import Any
 
-from tests.lib import Daemon, check, equal
+from tests.lib import Daemon, check, equal, wait_until
 
 from .lib import Client, lethectl
 from .test_access import Guarded, make_token
@@ -100,6 +101,28 @@ def test_a_hold_on_an_own_channel_leaves_no_proof() -> None:
         code, out, err = lethectl(daemon, erase + " --yes")
         equal((code, out.splitlines()[-1]), (0, "VALID: 1 message was erased from all nodes."), err)
         equal(payloads(client, {"all": True}), [5, 6])
+
+
+def test_the_command_waits_for_a_backup_and_says_when_the_last_one_goes() -> None:
+    with Daemon("--cluster-slot-count", "2") as daemon:
+        folder = daemon.directory
+        erase = f"lethectl erase ann --own-prefix c/ann/ --file {folder}/proof --yes"
+        fill(daemon)
+        equal(lethectl(daemon, "lethectl backup start-schedule 7")[0], 0)
+
+        def open_for_the_backup() -> bool:
+            code, _, err = lethectl(daemon, erase + " --wait=200ms")
+            equal(code, 7, err)
+            return all(words in err.splitlines()[-1] for words in ("OPEN", "end-schedule", "has saved no backup yet"))
+
+        wait_until(open_for_the_backup, 60, "the last line names the schedule")
+        equal(lethectl(daemon, f"cd {folder}; lethectl backup --file b && lethectl backup record b --schedule")[0], 0)
+        code, out, err = lethectl(daemon, erase)
+        equal((code, out.splitlines()[-1]), (0, "VALID: 5 messages were erased from all nodes."), err)
+
+        with open(f"{folder}/proof", encoding="utf-8") as file:
+            ended = max(part["total"]["ended_at"] for name, part in json.load(file).items() if name != "format")
+        check(f"last backup by {datetime.date.fromisoformat(ended[:10]) + datetime.timedelta(days=8)}" in out, out)
 
 
 def test_a_tenant_closes_a_case_only_within_its_prefix() -> None:
