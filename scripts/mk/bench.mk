@@ -39,9 +39,12 @@ bench-purges: all ## count the bytes that routine purges and erasures write (ARG
 bench-restore: all ## restore nine nodes in parts, and measure what each stores and sends (ARGS=--gb=10); writes docs/benchmarks.md
 	$(Q)$(RUN_SUITE).bench.restore $(ARGS)
 
-.PHONY: bench-cost bench-growth
+.PHONY: bench-cost bench-growth bench-marks
 bench-cost: all ## measure CPU time and disk writes for each operation (ARGS=--against=FOLDER compares two builds)
 	$(Q)$(RUN_SUITE).bench.cost $(ARGS)
+
+bench-marks: all ## measure the room that 100,000 erased users take, and an import beside them (ARGS=--against=FOLDER)
+	$(Q)$(RUN_SUITE).bench.marks $(ARGS)
 
 bench-growth: all ## measure how the costs grow with messages, nodes, slots, channels and clients; writes docs/growth.md
 	$(Q)$(RUN_SUITE).bench.growth $(ARGS)
@@ -72,6 +75,7 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-aged ARGS='--deleted 1000 --rounds 1'" \
 	    "once: bench-prosody ARGS='--users 2 --messages 1100'" \
 	    "once: bench-cost ARGS='--work put-1'" \
+	    "once: bench-marks ARGS='--users 1000 --lines 1000'" \
 	    "once: bench-quick ARGS='--seconds 1'" \
 	    "once: bench-compare ARGS='--seconds 1 --rounds 1 --output $(BRIEF_PAGES)/rates.md'" \
 	    "once: bench-compare ARGS='--chat --millions 0.02 --rounds 1 $(BRIEF_COMPARISON)'" \

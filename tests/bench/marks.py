@@ -1,0 +1,88 @@
+# SPDX-License-Identifier: Apache-2.0
+"""bench-marks: measures what the marks of erased users cost, for one build or for two in turn.
+
+    python3 -m tests.bench.marks [--against DIR] [--rounds N] [--users N] [--lines N] [--tenant]
+
+Three nodes erase users, 1,000 in each job, with --tenant only in the channels of one prefix. The figures are what one
+node then has more in its tables and, after a restart, in its own memory; and the CPU time of the nodes for each line of
+`lethectl import`. The lines have 20,000 other senders, mixed in 2,000 channels. --against is the bin folder of the
+other build.
+"""
+import argparse
+import json
+import os
+import random
+import statistics
+import sys
+import tempfile
+
+from tests import lib
+
+from .nodes import Nodes, machine, own_cpu_s
+
+FIGURES = "tables_mb", "memory_mb", "import_us"
+
+
+def room(cluster):
+    """Returns the MB of node 1 in tables, and in memory that is not a cache of files, after a restart."""
+    cluster.flush()
+    for node in cluster.nodes:
+        node.stop()
+    cluster.start().settle_tables()
+    with open(f"/proc/{cluster.pids()[0]}/status", encoding="ascii") as file:
+        memory_kib = next(int(line.split()[1]) for line in file if line.startswith("RssAnon:"))
+    return cluster.disk_bytes()[0] / 1e6, memory_kib / 1e3
+
+
+def write_lines(file, count):
+    rng = random.Random(1)
+    for number in range(count):
+        line = {"channel_type": 2, "channel_id": f"acme-{rng.randrange(2000)}", "timestamp": 1460000000000 + number}
+        line |= {"from_uid": f"kept-{rng.randrange(20000)}@example.org", "payload": rng.randbytes(40).hex()}
+        file.write(json.dumps(line) + "\n")
+    file.flush()
+
+
+def measure(folder, options, lines):
+    with Nodes(program=os.path.join(folder, "lethed")) as cluster:
+        node, before = cluster.node(1), room(cluster)
+        for first in range(0, options.users, 1000):
+            body = {"from_uids": [f"gone-{first + at}@example.org" for at in range(1000)], "erase": True}
+            body |= {"channel_prefix": "acme-"} if options.tenant else {}
+            path = "/v1/jobs/" + node.insist("POST", "/v1/messages:delete", body, expect=202).json["id"]
+        lib.wait_until(lambda: node.insist("GET", path).json["purged_everywhere"], 900, "the last purge", pause=1)
+        after = room(cluster)
+
+        cluster.wait_spread()
+        began = sum(map(own_cpu_s, cluster.pids()))
+        lib.run([os.path.join(folder, "lethectl"), "import", lines, "-q", "-s", cluster.servers()], 3600)
+        cluster.settle_tables()
+        used_s = sum(map(own_cpu_s, cluster.pids())) - began
+    return after[0] - before[0], after[1] - before[1], 1e6 * used_s / options.lines
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--against", help="bin folder of the other build")
+    parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--users", type=int, default=100000)
+    parser.add_argument("--lines", type=int, default=300000)
+    parser.add_argument("--tenant", action="store_true")
+    options = parser.parse_args()
+    builds = ({"before": options.against} if options.against else {}) | {"now": lib.BIN}
+    runs = {which: [] for which in builds}
+    print(machine())
+    with tempfile.NamedTemporaryFile("w") as file:
+        write_lines(file, options.lines)
+        for _ in range(options.rounds):
+            for which, folder in builds.items():
+                runs[which].append(measure(folder, options, file.name))
+
+    print(f"{'build':8}" + "".join(f"{name:>11}" for name in FIGURES))
+    for which, taken in runs.items():
+        print(f"{which:8}" + "".join(f"{statistics.median(values):>11.1f}" for values in zip(*taken)))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
