@@ -241,6 +241,8 @@ static void op_answered(struct op *op, enum err err)
         op_show_page(op);
     else if (err == OK && (op->kind == OP_SEND || op->kind == OP_DELETE || op->kind == OP_EDIT))
         op_show_result(op);
+    else if (err == OK && op->marked_job != NULL)
+        op_spread_marked_job(op);
     if (op->kind == OP_SYNC && op->err != OK)
         readers_answered(clients->world->sim->readers, op, NULL);
     if (op->kind == OP_READ || op->kind == OP_SYNC)
@@ -372,6 +374,12 @@ static enum step op_send(struct op *op, struct machine *machine, const struct wo
                                 .originals = op_originals(op, messages, originals),
                                 .messages_count = op->count};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
+    if (op_meets_mark(op, machine, &command)) {
+        op->is_done = true;
+        op->err = ERR_ERASED;
+        buf_done(&filler);
+        return STEP_OK;
+    }
     if (is_forged)
         forge(machine, &command, &filler);
     op->call.kind = NODE_CALL_COMMAND;

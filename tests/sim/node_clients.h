@@ -23,6 +23,7 @@ struct op {
     uint64_t time_ms, holes; /* of an import, with seq; holes: a bit for each message that is one */
     uint64_t import_count;   /* of an import without seq: the count in the import position of its first message */
     bool adjusts_times;
+    struct command *marked_job; /* in the witness's arena; the BEGIN that the other slots get after this op */
     bool is_open, is_done;
     bool finalizes; /* finalizes an upgrade */
     enum err err;
@@ -78,6 +79,12 @@ enum step clients_consume(struct clients *clients, struct machine *machine, cons
 void op_plan_import(struct op *op, const struct words *words);
 const struct command_original *op_originals(const struct op *op, struct message_body *messages,
                                             struct command_original *space);
+/* node_marks.c. Begins an erasure that leaves marks in slot 0, and op_spread_marked_job then in the other slots. */
+enum step clients_marked_job(struct clients *clients, struct machine *machine, const struct words *words,
+                             const struct command_delete_job *job);
+void op_spread_marked_job(struct op *op);
+/* Whether a mark covers a message of the append. Notes in the command when the marks were read. */
+bool op_meets_mark(struct op *op, struct machine *machine, struct command *command);
 bool ranges_parse(const char *text, struct ranges *ret);
 /* Called by the witness for an op in an applied command. */
 void clients_applied(struct clients *clients, slot_id slot, uint64_t index, const struct message_body *message);

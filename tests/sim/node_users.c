@@ -5,6 +5,7 @@
  *       [type=T] [id=a | prefix=a] [age=MS]   Further conditions; age: only messages that much older than the newest
  *       [since=MS]                         only messages that are at most that much older than the newest
  *       [forget=1]                         forget_channels
+ *       [marks=1]                          with erase=1: it leaves marks, and so begins in slot 0 first
  *   unblock N ann                          the user may send again
  */
 #include <stdio.h>
@@ -14,6 +15,7 @@
 #include "node_clients.h"
 #include "node_expect.h"
 #include "node_witness.h"
+#include "wire/level.h"
 
 static enum step in_all_slots(struct world *world, const struct words *words, const struct command_delete_job *command)
 {
@@ -31,7 +33,11 @@ static enum step in_all_slots(struct world *world, const struct words *words, co
     struct command_delete_job dated = *command;
     if (dated.step == DELETE_JOB_BEGIN)
         dated.began_ms = node_time_ms(machine->node) + words_number(words, "ahead", 0);
-    for (slot_id slot = 0; slot < MIN(world->slots, words_number(words, "slots", world->slots)); slot++)
+    bool has_marks = words_number(words, "marks", 0) != 0 && dated.erases && selection_leaves_marks(&dated.selection) &&
+                     node_level_is_reached(machine->node, WIRE_LEVEL_2);
+    if (has_marks)
+        (void)clients_marked_job(world->sim->clients, machine, words, &dated);
+    for (slot_id slot = 0; !has_marks && slot < MIN(world->slots, words_number(words, "slots", world->slots)); slot++)
         (void)clients_user(world->sim->clients, machine, words, slot, &dated);
     machine_turn(machine);
     return STEP_OK;
@@ -121,8 +127,10 @@ bool witness_is_blocked(const struct witness *witness, slot_id slot, struct byte
     return false;
 }
 
-static void begin(struct witness *witness, slot_id slot, uint64_t index, const struct command_delete_job *command)
+static void begin(struct witness *witness, slot_id slot, uint64_t index, const struct command *whole)
 {
+    const struct command_delete_job *command = &whole->delete_job;
+    bool has_marks = (whole->flags & COMMAND_MARKED) != 0;
     struct witness_slot *at = &witness->slots[slot];
     if (witness_job(witness, slot, command->job) != NULL)
         return;
@@ -130,12 +138,16 @@ static void begin(struct witness *witness, slot_id slot, uint64_t index, const s
         at->jobs_capacity = at->jobs_capacity * 2 + 8;
         at->jobs = alloc_resize(at->jobs, at->jobs_capacity, sizeof(*at->jobs));
     }
-    at->jobs[at->jobs_count++] = (struct witness_job){.id = arena_copy(&witness->arena, command->job),
-                                                      .user = arena_copy(&witness->arena, command->selection.from_uid),
-                                                      .selection = command->selection,
-                                                      .fence = index,
-                                                      .blocks = command->blocks,
-                                                      .erases = command->erases};
+    at->jobs[at->jobs_count++] =
+        (struct witness_job){.id = arena_copy(&witness->arena, command->job),
+                             .user = arena_copy(&witness->arena, command->selection.from_uid),
+                             .selection = command->selection,
+                             .fence = index,
+                             .blocks = command->blocks,
+                             .erases = command->erases,
+                             .has_marks = has_marks,
+                             .began_ms = command->began_ms,
+                             .marks_index = has_marks && slot == 0 ? index : command->marks_index};
     fields_keep(&witness->arena, selection_fields(&at->jobs[at->jobs_count - 1].selection));
 }
 
@@ -180,13 +192,14 @@ static void end(struct witness *witness, slot_id slot, uint64_t index, struct wi
                             (struct witness_erasure){index, .job = (size_t)(job - witness->slots[slot].jobs)});
 }
 
-void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, const struct command_delete_job *command)
+void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, const struct command *whole)
 {
+    const struct command_delete_job *command = &whole->delete_job;
     struct witness_slot *at = &witness->slots[slot];
     struct witness_job *job = witness_job(witness, slot, command->job);
     switch ((enum delete_job_step)command->step) {
     case DELETE_JOB_BEGIN:
-        begin(witness, slot, index, command);
+        begin(witness, slot, index, whole);
         break;
     case DELETE_JOB_END:
         if (job != NULL && !job->has_ended) {

@@ -60,7 +60,8 @@ struct witness_job {
     struct bytes id, user; /* whom it blocks */
     struct selection selection;
     uint64_t fence; /* it covers the messages of earlier entries */
-    bool has_ended, blocks, erases;
+    bool has_ended, blocks, erases, has_marks;
+    uint64_t began_ms, marks_index;
     bool is_done; /* it has ended, and no hold has stopped it */
 };
 
@@ -154,8 +155,12 @@ void witness_page(struct witness *witness, node_id node, slot_id slot, struct ch
 /* node_users.c: the job with this id, or NULL. */
 bool witness_job_covers(const struct witness_job *job, struct channel channel, const struct witness_message *message);
 struct witness_job *witness_job(struct witness *witness, slot_id slot, struct bytes id);
-void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index,
-                       const struct command_delete_job *command); /* I49 */
+void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, const struct command *whole);
+/* node_marks.c: whether an erasure has begun in the slot since the import has read the marks. */
+bool witness_is_overtaken(struct witness *witness, slot_id slot, const struct command_append *append);
+/* Checks a message that is about to be stored (I131). */
+void witness_check_unmarked(struct witness *witness, slot_id slot, uint64_t index, struct channel channel,
+                            const struct message_body *message, const struct command_original *original); /* I49 */
 bool witness_is_blocked(const struct witness *witness, slot_id slot, struct bytes user);
 void witness_add_erasure(struct witness *witness, slot_id slot, struct witness_erasure erasure); /* node_purge.c */
 /* node_forget.c: the last seq that a node shows at this index. channel may be NULL. */

@@ -261,7 +261,7 @@ static void draw_user(struct rng *rng, struct buf *line, void *state)
     if (one_in(rng, 2))
         buf_append_string(line, " forget=1");
     if (one_in(rng, 5))
-        buf_append_string(line, " erase=1");
+        buf_append_string(line, one_in(rng, 3) ? " erase=1" : " erase=1 marks=1");
     buf_put_u8(line, '\n');
 }
 
@@ -394,7 +394,13 @@ static void draw_erasure(struct rng *rng, struct buf *line, void *state)
         draw_earlier_removal(rng, line, state, one_in(rng, 2) ? user : "eve");
 
     buf_printf(line, "run %u\n", pauses[rng_below(rng, ARRAY_LEN(pauses))]);
-    buf_printf(line, "erase-user %u %s erase=1\n", any_node(rng, state), user);
+    buf_printf(line, "erase-user %u %s erase=1", any_node(rng, state), user);
+    buf_printf(line, " marks=%d\n", !one_in(rng, 3));
+    for (unsigned i = (unsigned)rng_below(rng, 3); i > 0; i--) {
+        buf_printf(line, "run %u\n", (unsigned)rng_below(rng, 30));
+        buf_printf(line, "send %u", any_node(rng, state));
+        buf_printf(line, " %c \"i\" from=%s age=last seq=next\n", any_channel(rng), user);
+    }
     buf_printf(line, "run %u\n", pauses[rng_below(rng, ARRAY_LEN(pauses))]);
 }
 
@@ -1184,6 +1190,7 @@ static const struct generator generator = {
             "edit EDITED EDITED_AGAIN EDIT_REPEATED EDIT_REFUSED READER_EDITED WORKER_EDITED "
             "sick SICK ALL_SICK hot HOT rolling ROLLED MORE_REPLICAS FEWER_REPLICAS REPLICAS_CANCELLED "
             "lose return REPLACED LOST_MAJORITY LOST_IN_CHANGE RETURNED_BEFORE RETURNED_DURING RETURNED_AFTER "
+            "IMPORT_ERASED IMPORT_OVERTAKEN "
             "HOLE IMPORT_KNOWN IMPORT_DELETED seq_taken seq_skipped timestamp_too_early timestamp_in_future "
             "REFUSED UNKNOWN",
 };
