@@ -234,6 +234,15 @@ def retries(*tags):
     ]
 
 
+def erased_imports():
+    """Lines that the marks of a user, a period and a prefix keep out, and the marks themselves."""
+    old = {"channel_type": 2, "payload": "old", "timestamp": 1602000000000}
+    old["import_position"] = {"timestamp": old["timestamp"], "count": 1}
+    lines = [old | {"channel_id": "late", "from_uid": user} for user in ("eve", "sam")]
+    lines += [old | {"channel_id": "beside-late"}]
+    return [["POST", "/v1/messages:batch", {"messages": lines}], ["GET", "/v1/marks", None]]
+
+
 def first_life(site, story, out, sample):
     """One node makes the full and the differential backup. Returns the cluster that will run on the restored
     directory."""
@@ -334,8 +343,9 @@ def second_life(site, story, cluster, out, sample):
     story.lose_sender("left")
     sweep(cluster)
     story.job("/v1/admin/checks", {})
+    story.ask("POST", "/v1/marks", {"marks": story.ask("GET", "/v1/marks")["marks"]})
     lethectl(one, "export", "--all", "--file", os.path.join(out, "export.ndjson"))
-    sample["cluster"] = record(one, readers + story.questions() + retries("e", "f"))
+    sample["cluster"] = record(one, readers + story.questions() + retries("e", "f") + erased_imports())
     cluster.settle()
     one.kill()
     equal(two.stop(), 0)
