@@ -1216,7 +1216,7 @@ paths:
       operationId: listMarks
       x-stability: unstable
       tags:
-      - users
+      - admin
       summary: Returns a page of the marks that keep erased messages out of imports. An export takes them along.
       description: >-
         Marks have no names, but whoever has them can test a guessed name. This operation may change before version 1.0.
@@ -1255,7 +1255,7 @@ paths:
       x-errors: [conflict]
       x-stability: unstable
       tags:
-      - users
+      - admin
       summary: Adds a page of another cluster's marks. They delete nothing, and cannot be removed.
       description: >-
         Send all pages. The reply is 409 before an upgrade is finalized, or if the cluster has the marks of 64 clusters.

@@ -28,21 +28,21 @@ enum err msg_find_erased(struct msg *msg, const struct msg_erased_query *query, 
     return err;
 }
 
-struct page {
+struct marks_page {
     struct mark *items;
     uint32_t count;
 };
 
 static bool add_to_page(void *arg, const struct row_mark *row)
 {
-    struct page *page = arg;
+    struct marks_page *page = arg;
     page->items[page->count++] = row->mark;
     return page->count < MARKS_PAGE_MAX;
 }
 
 enum err msg_list_marks(struct msg *msg, struct hash128 first, struct arena *arena, struct marks *ret, struct why *why)
 {
-    struct page page = {.items = arena_alloc(arena, MARKS_PAGE_MAX * sizeof(*page.items))};
+    struct marks_page page = {.items = arena_alloc(arena, MARKS_PAGE_MAX * sizeof(*page.items))};
     enum err err = store_visit_marks(msg->store, /* snapshot */ NULL, first, add_to_page, &page);
     *ret = (struct marks){page.items, page.count};
     return err == OK ? OK : why_set(why, err, "cannot read the marks of erasures");

@@ -7,6 +7,7 @@ import json
 import os
 import secrets
 import subprocess
+import time
 
 from tests.lib.context import PATIENCE, expect
 from tests.lib.programs import LETHECTL
@@ -66,8 +67,9 @@ def run(context):
         one.kill()
     cluster.start()
 
-    lethectl("import", data=lines + line(4, "ann", blocked) + line(5, "bob", news), exit_code=1)
-    lethectl("import", data=copy, exit_code=1)
+    lethectl("import", data=lines + line(4, "ann", blocked) + line(5, "bob", news))
+    lethectl("import", data=copy)
+    lethectl("import", data=line(int(time.time() * 1000) - 1700000000000, "ann", blocked), exit_code=1)
     message = {"from_uid": "ann", "payload": blocked}
     node.insist("POST", ROOM, message, expect=403)
     node.insist("POST", ROOM, message | {"expected_last_seq": 99}, expect=412)

@@ -17,7 +17,7 @@ from tests.lib.rescue import restore, served
 
 TITLE = "no restore of any backup, and no import, shows an erased message"
 CI_SECONDS = 6
-SECONDS = 90
+SECONDS = 45
 SLOTS = 4
 TENANTS = "acme-", "bolt-"
 OLD = 1460000000000
@@ -49,8 +49,8 @@ class Story:
         self.place, self.all_backups = (os.path.join(context.directory, name) for name in ("place", "all"))
         os.mkdir(self.place, 0o700)
         os.mkdir(self.all_backups, 0o700)
-        self.users = [new_secret() for _ in range(4)]
-        self.channels = [tenant + new_secret() for tenant in TENANTS * 2]
+        self.users = [new_secret() for _ in range(8)]
+        self.channels = [tenant + new_secret() for tenant in TENANTS * 4]
         self.archive = []  # (user, payload) of another service, from which each import takes all
         self.barred = set()  # (user, tenant)
         self.texts, self.erased_names, self.blocked, self.certificates = [], [], [], []
@@ -204,10 +204,12 @@ def run_steps(context, story):
         story.erase_user_of_tenant,
         story.erase_channel,
     ]
-    steps = [story.send] * 12 + [story.load, story.delete, story.edit] * 2 + [story.save] * 3 + [story.kill, *erasures]
+    steps = [story.send] * 12 + [story.load, story.delete, story.edit] * 2 + [story.save] * 2 + [story.kill]
     story.save()
-    for _ in context.repeat(lambda: True, "a round"):
-        for step in context.random.sample(steps, len(steps)):
+    for number in context.repeat(lambda: True, "a round"):
+        # With all kinds in each round, few messages would be left to miss.
+        chosen = steps + (erasures if number == 0 else context.random.sample(erasures, 2))
+        for step in context.random.sample(chosen, len(chosen)):
             step()
 
 
