@@ -2,7 +2,8 @@
 """Finds out which of the shipped alerts would fire if the cluster stayed as it is now.
 
 Prometheus does not follow the clocks of the test. So promtool evaluates the rules, on series that continue the present:
-a gauge keeps its value, and a counter keeps the rate that it has had since the last look.
+a gauge keeps its value, and a counter keeps the rate that it has had since the last look. The last backup of the
+schedule keeps its age.
 """
 import json
 import os
@@ -42,6 +43,8 @@ class Alerts:
                 then, before = self.previous.get(series, (now - 1, value))
                 self.previous[series] = now, value
                 yield series, value, max(0, value - before) / (now - then) * INTERVAL_S
+            elif name == "lethe_backup_schedule_timestamp_seconds":  # 0: there is no schedule
+                yield (series, value - now, INTERVAL_S) if value else (series, 0, 0)
             else:
                 yield series, value - now if name.endswith("_timestamp_seconds") else value, 0
 

@@ -85,6 +85,7 @@ class Auditor:
             self.life.look()
             for tenant in self.life.tenants:
                 tenant.update_index()
+            self.life.cron.run_if_due(may_fail=True)
             firing = self.alerts.firing(self.site.nodes)
             equal(firing - set(allowed), set(wanted), "the alerts that fire")
             return True
