@@ -3742,6 +3742,16 @@ components:
             messages for a channel whose name was erased too. Send a `deleted_range` if a later message then gets 412.
         import_position:
           $ref: '#/components/schemas/ImportPosition'
+        original_channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+          description: The type of `original_channel_id`.
+        original_channel_id:
+          type: string
+          description: >-
+            The channel that an imported message had before. Erasures in that channel then cover it too, if the token
+            may write there. It is not stored.
         adjust_timestamp:
           type: boolean
           description: >-

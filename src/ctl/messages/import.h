@@ -164,6 +164,7 @@ struct import {
     struct map *targets;                              /* owned; type and id -> struct import_target */
     struct import_target *first_target, *last_target; /* all targets, in the order of the input */
     const struct ctl_channel *fixed_channel;          /* the channel given by --channel, or NULL */
+    bool sends_original_channel;                      /* with --channel, unless the server knows no marks */
     struct map *blocked_users;                        /* owned; in a dry run, the blocked users */
     size_t waiting_bytes;                             /* the memory of the waiting lines of all targets */
     struct deferred_settings cluster_settings;        /* retention rules and blocked users */

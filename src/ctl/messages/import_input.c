@@ -109,6 +109,17 @@ static bool is_omitted_from_request(const struct import *import, const struct im
     return false;
 }
 
+/* With --channel, passes on the channel that the line names, so that its erasures hold under the new name too. */
+static void write_original_channel(struct import *import, const struct jvalue *line, struct buf *out)
+{
+    uint64_t type = client_json_u64(line, "channel_type", UINT64_MAX);
+    const struct channel channel = {(uint8_t)type, client_json_text_of(jvalue_find(line, "channel_id"))};
+    if (!import->sends_original_channel || type > UINT8_MAX || channel_check(channel, /* why */ NULL) != OK)
+        return;
+    jwrite_member_u64(out, "original_channel_type", type);
+    jwrite_member_string(out, "original_channel_id", channel.id);
+}
+
 /* Writes the JSON object that is sent for a line into the empty buffer `out`: the line's members, and its import
  * position. The closing brace is left out, so that add_to_batch can append the timestamp of a retimed item. That
  * timestamp may not be known yet, if the item has to wait for the first one of its channel. */
@@ -132,6 +143,9 @@ static void write_request_object(struct import *import, const struct jvalue *lin
         else
             buf_append_bytes(out, member->raw);
     }
+
+    if (!item->is_hole)
+        write_original_channel(import, line, out);
 
     /* Only a message without a seq needs an import position. The server recognizes other lines by their seqs. */
     if (import_has_seq(item) || item->is_hole)

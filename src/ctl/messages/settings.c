@@ -122,6 +122,15 @@ int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied)
     return code;
 }
 
+bool ctl_knows_marks(struct ctl *ctl)
+{
+    json_t *reply = NULL;
+    int status = ctl_get_quietly(ctl, "/version", &reply);
+    bool is_first_release = status == 200 && jtree_get_u64(reply, "feature_level", 0) == 1;
+    json_decref(reply);
+    return !is_first_release;
+}
+
 /* Appends a line for each page of marks. */
 static int export_marks(struct ctl *ctl, struct buf *out)
 {
@@ -129,11 +138,7 @@ static int export_marks(struct ctl *ctl, struct buf *out)
     json_t *page = NULL;
     int code = CTL_OK;
     while (code == CTL_OK && free_page_and_find_next(marks_path, &page, &path)) {
-        int status = ctl_get_quietly(ctl, buf_string(&path), &page);
-        if (status == 404 && strcmp(buf_string(&path), marks_path) == 0) /* a node of 0.1.0, which has no marks */
-            break;
-        if (status != 200)
-            code = ctl_get(ctl, buf_string(&path), &page); /* prints the error */
+        code = ctl_get(ctl, buf_string(&path), &page);
         if (json_is_string(json_object_get(page, "marks")))
             append_line_take(
                 out, JTREE_OBJECT({"erasures", JTREE_OBJECT({"marks", json_incref(json_object_get(page, "marks"))})}));
@@ -147,7 +152,7 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out)
 {
     struct buf path = BUF_INIT;
     json_t *page = NULL, *rules = NULL;
-    int code = export_marks(ctl, out);
+    int code = ctl_knows_marks(ctl) ? export_marks(ctl, out) : CTL_OK;
 
     while (code == CTL_OK && free_page_and_find_next(blocks_path, &page, &path)) {
         code = ctl_get(ctl, buf_string(&path), &page);

@@ -19,6 +19,9 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out);
  * *ret_is_denied and succeeds. */
 int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied);
 
+/* Returns false only if the server is of 0.1.0, which has no marks of erasures. Thread: main. */
+bool ctl_knows_marks(struct ctl *ctl);
+
 /* Returns a map whose keys are the blocked users; the caller frees it. If they cannot be read, prints a warning and
  * returns NULL. Thread: main. */
 struct map *ctl_get_blocked_users(struct ctl *ctl);

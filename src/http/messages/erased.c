@@ -5,9 +5,14 @@
 #include "http/request/reply.h"
 #include "wire/level.h"
 
-static bool is_asked_about(const struct message_input *item)
+static_assert(2 * HTTP_BATCH_MAX_MESSAGES <= ENTRY_MESSAGES_MAX, "one query has room for a batch");
+
+/* Returns for how many channels the item is looked up: none, its own, or also its original one. */
+static uint32_t lookups_of(const struct message_input *item)
 {
-    return item->err == OK && command_original_may_be_erased(&item->original);
+    if (item->err != OK || !command_original_may_be_erased(&item->original))
+        return 0;
+    return item->original_channel.id.len > 0 ? 2 : 1;
 }
 
 static void on_marks_read(struct request *req)
@@ -28,8 +33,8 @@ static void on_marks_read(struct request *req)
 
     const uint8_t *verdict = answer.erased.data;
     for (struct message_input *item = check->items; item < check->items + check->count; item++) {
-        if (is_asked_about(item))
-            item->erased = *verdict++;
+        for (uint32_t i = 0; i < lookups_of(item); i++, verdict++)
+            item->erased = MAX(item->erased, *verdict);
         if (item->erased != MSG_NOT_ERASED && !command_original_is_import(&item->original)) {
             item->err = ERR_ERASED;
             item->why = NULL;
@@ -46,7 +51,7 @@ void erased_check_start(struct request *req, struct erased_check *check)
     assert(req->state == check);
     check->marks_index = 0;
     for (uint32_t i = 0; i < check->count; i++)
-        count += is_asked_about(&check->items[i]);
+        count += lookups_of(&check->items[i]);
     if (count == 0 || !node_level_is_reached(http_node(req->http), WIRE_LEVEL_2)) {
         check->next(req);
         return;
@@ -55,8 +60,9 @@ void erased_check_start(struct request *req, struct erased_check *check)
     struct msg_written *messages = arena_alloc(&req->arena, count * sizeof(*messages));
     check->query = (struct msg_query){.kind = MSG_QUERY_ERASED, .erased = {messages, count}};
     for (const struct message_input *item = check->items; item < check->items + check->count; item++)
-        if (is_asked_about(item))
-            *messages++ = (struct msg_written){item->channel, item->message.from_uid, item->original.timestamp_ms};
+        for (uint32_t i = 0; i < lookups_of(item); i++)
+            *messages++ = (struct msg_written){i == 0 ? item->channel : item->original_channel, item->message.from_uid,
+                                               item->original.timestamp_ms};
 
     request_prepare_read(req, &req->call, /* slot */ 0, NODE_LINEARIZABLE);
     req->call.read.queries = &check->query;

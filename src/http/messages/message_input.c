@@ -319,6 +319,30 @@ static enum err read_wukong_members(struct request *req, const struct jvalue *ob
     return err;
 }
 
+/* Reads the channel that an imported message had before. One that the token may not write to counts as none, because
+ * the result would tell whom another tenant has erased. */
+static enum err read_original_channel(struct request *req, struct message_input *item, const struct jvalue *object,
+                                      struct why *why)
+{
+    uint64_t type = 0;
+    bool has_type = false;
+    struct channel channel = {0};
+    enum err err = json_fields_number(object, "original_channel_type", 0, UINT8_MAX, &type, &has_type, why);
+    if (err == OK)
+        err = json_fields_string(object, "original_channel_id", CHANNEL_ID_MAX_BYTES, &channel.id, why);
+    if (err != OK || (!has_type && channel.id.len == 0))
+        return err;
+
+    channel.type = (uint8_t)type;
+    if (!has_type || channel_check(channel, /* why */ NULL) != OK || !command_original_is_import(&item->original))
+        return why_set(
+            why, ERR_BAD_PARAMETER,
+            "'original_channel_type' and 'original_channel_id' must name the channel of an imported message");
+    if (access_check_channel(req, channel, /* why */ NULL) == OK)
+        item->original_channel = (struct channel){channel.type, arena_copy(&req->arena, channel.id)};
+    return OK;
+}
+
 /* Reads the optional members with which an imported message keeps its times, version, seq and other stored fields, and
  * its import position. An ordinary send has none of them. */
 static enum err read_import_members(struct request *req, struct message_input *item, const struct jvalue *object)
@@ -336,6 +360,8 @@ static enum err read_import_members(struct request *req, struct message_input *i
         err = read_import_position(req, object, &original->import_position, &why);
     if (err == OK)
         err = json_fields_bool(object, "adjust_timestamp", &original->may_be_raised, &why);
+    if (err == OK)
+        err = read_original_channel(req, item, object, &why);
 
     if (err == OK && original->may_be_raised && (original->import_position.count == 0 || original->seq != 0))
         err =

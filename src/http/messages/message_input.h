@@ -12,6 +12,7 @@ struct message_input {
     enum err err; /* if not OK, the message is invalid and is not sent; so one message of a batch can fail alone */
     struct why *why;
     struct channel channel;
+    struct channel original_channel; /* of an imported message, whose erasures count too; empty id: none */
     struct message_body message;
     struct command_original original;
     uint8_t erased; /* enum msg_erased; erased.c sets it */

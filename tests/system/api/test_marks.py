@@ -54,6 +54,13 @@ def test_an_import_leaves_out_an_erased_person(daemon):
     equal(texts(daemon, "m-unsorted"), ["new", "of bob"])
 
 
+def test_a_new_name_for_a_room_keeps_its_erasures(daemon):
+    lines = text_of(line_of("m-old", f"of {one}", from_uid=one, timestamp=OLD) for one in ("m-fay", "m-bob"))
+    erase(daemon, from_uid="m-fay", channel_id="m-old")
+    equal(load(daemon, lines, "--channel", "2/m-new")[0], {"stored": 1, "deleted": 1, "erased": 1})
+    equal(texts(daemon, "m-new"), ["of m-bob"])
+
+
 def test_a_send_from_before_the_erasure_is_refused(daemon):
     client, channel = Client(daemon), (2, "m-sends")
     erase(daemon, from_uid="m-cay")
@@ -72,12 +79,17 @@ def test_a_send_from_before_the_erasure_is_refused(daemon):
 def test_a_tenants_erasure_spares_the_others(_daemon):
     it = Guarded()
     it.tokens["acme"] = make_token("acme", "write@2/acme-,read@2/acme-,delete@2/acme-", it.file)
+    it.tokens["bolt"] = make_token("bolt", "write@2/bolt-,read@2/bolt-", it.file)
     with it:
         body = {"from_uid": "ann", "channel_type": 2, "channel_prefix": "acme-", "erase": True}
         it.ask("acme", "POST", "/v1/messages:delete", json.dumps(body), expect=202)
         for room, status in ("acme-1", 403), ("other-1", 201):
             message = json.dumps({"payload": "a", "from_uid": "ann", "timestamp": OLD})
             it.ask("app", "POST", f"/v1/channels/2/{room}/messages", message, expect=status)
+        line = {"payload": "a", "from_uid": "ann", "message_seq": 1, "timestamp": OLD}
+        prying = json.dumps({"messages": [line | {"original_channel_type": 2, "original_channel_id": "acme-1"}]})
+        reply = it.ask("bolt", "POST", "/v1/channels/2/bolt-1/messages:batch", prying, expect=200)
+        equal(reply.json["results"][0]["status"], 201)
         it.ask("acme", "GET", "/v1/marks", expect=403)
         it.ask("acme", "POST", "/v1/marks", json.dumps({"marks": "AA=="}), expect=403)
         it.ask("app", "POST", "/v1/marks", json.dumps({"marks": "AA=="}), expect=403)

@@ -277,9 +277,11 @@ START_TEST(test_import)
     ck_assert_int_eq(file_write_atomic(path, bytes_of_string(lines), 0600, NULL), OK);
     script.requests[0] = '\0';
     ck_assert_int_eq(run_against(&script, WORDS("import", path, "--channel", "2/b")), CTL_OK);
+    ck_assert_ptr_nonnull(strstr(script.requests,
+                                 "\n{\"payload\":{\"client_msg_no\":\"\",\"n\":1e400},\"original_channel_type\":2,"
+                                 "\"original_channel_id\":\"a\",\"adjust_timestamp\""));
     ck_assert_ptr_nonnull(
-        strstr(script.requests, "\n{\"payload\":{\"client_msg_no\":\"\",\"n\":1e400},\"adjust_timestamp\""));
-    ck_assert_ptr_nonnull(strstr(script.requests, "\n{\"message_seq\":7,\"timestamp\":5,\"payload\":1.10}\n"));
+        strstr(script.requests, "\n{\"message_seq\":7,\"timestamp\":5,\"payload\":1.10,\"original_channel_type\""));
 
     script = (struct script){.reply = "{\"status\":201,\"message_seq\":1}\n"
                                       "{\"status\":200,\"message_seq\":7,\"duplicate\":true,\"is_deleted\":true}\n",
