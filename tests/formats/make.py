@@ -290,6 +290,17 @@ def erase_beside_a_delete(site, story):
     story.certificate(job["id"], os.path.join(site.folder, "certificate"))
 
 
+def close_a_case(site, story, out, sample):
+    """Erases a person with her own channels, whose proof has two certificates."""
+    proof, own = os.path.join(site.folder, "case.json"), ["--own-prefix", "own:kim:", "--channel-prefix", "own:"]
+    batch = [{"channel_type": 2, "channel_id": "own:kim:1", "payload": "gone", "from_uid": "agent"}]
+    story.ask("POST", "/v1/messages:batch", {"messages": batch})
+    lethectl(story.node, "erase", "kim", *own, "--file", proof, "--yes")
+    shutil.copy(proof, os.path.join(out, "certificate-case.json"))
+    with open(proof + ".salt", encoding="ascii") as file:
+        sample["certificates"]["case"] = ["--from-uid", "kim", *own, "--salt", file.read().strip()]
+
+
 def second_life(site, story, cluster, out, sample):
     """The restored node begins a cluster with a second one. In the end, one is killed and one is stopped."""
     one, two = cluster.nodes
@@ -324,6 +335,7 @@ def second_life(site, story, cluster, out, sample):
     }
     with open(os.path.join(out, "keys.txt"), "w", encoding="utf-8") as file:
         file.write(lethectl(one, "key", "list"))
+    close_a_case(site, story, out, sample)
     erase_beside_a_delete(site, story)
     lethectl(one, "backup", "--file", os.path.join(site.folder, "backup"))  # the nodes store its time
     story.store("e")
@@ -343,6 +355,7 @@ def second_life(site, story, cluster, out, sample):
     story.lose_sender("left")
     sweep(cluster)
     story.job("/v1/admin/checks", {})
+    lethectl(one, "backup", "start-schedule", "7")
     story.ask("POST", "/v1/marks", {"marks": story.ask("GET", "/v1/marks")["marks"]})
     lethectl(one, "export", "--all", "--file", os.path.join(out, "export.ndjson"))
     sample["cluster"] = record(one, readers + story.questions() + retries("e", "f") + erased_imports())
