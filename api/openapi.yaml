@@ -3742,6 +3742,11 @@ components:
             messages for a channel whose name was erased too. Send a `deleted_range` if a later message then gets 412.
         import_position:
           $ref: '#/components/schemas/ImportPosition'
+        recovered:
+          type: boolean
+          description: >-
+            The imported message is from a backup of this cluster. Erasures of channels and prefixes then cover it too,
+            and not only those of persons.
         original_channel_type:
           type: integer
           minimum: 0

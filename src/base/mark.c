@@ -4,33 +4,16 @@
 
 #include <string.h>
 
-static void join_closest(struct ranges *times)
+uint64_t mark_tag_of(uint64_t job_id_hash, uint64_t began_ms)
 {
-    const struct range *items = times->items;
-    size_t best = 0;
-    for (size_t i = 1; i + 1 < times->count; i++)
-        if (items[i + 1].start - items[i].end < items[best + 1].start - items[best].end)
-            best = i;
-    ranges_add(times, items[best].end, items[best + 1].start);
+    return (job_id_hash ^ began_ms) | 1;
 }
 
 bool mark_merge(struct mark *mark, const struct mark *other)
 {
-    struct ranges times = {0};
-    for (uint32_t i = 0; i < mark->times_count; i++)
-        ranges_add(&times, mark->times[i].start, mark->times[i].end);
-    for (uint32_t i = 0; i < other->times_count; i++)
-        ranges_add(&times, other->times[i].start, other->times[i].end);
-    while (times.count > MARK_TIMES_MAX)
-        join_closest(&times);
-
-    bool has_changed = times.count != mark->times_count;
-    for (size_t i = 0; i < times.count; i++) {
-        has_changed |= mark->times[i].start != times.items[i].start || mark->times[i].end != times.items[i].end;
-        mark->times[i] = times.items[i];
-    }
-    mark->times_count = (uint32_t)times.count;
-    ranges_done(&times);
+    const struct range times = {MIN(mark->times.start, other->times.start), MAX(mark->times.end, other->times.end)};
+    bool has_changed = times.start != mark->times.start || times.end != mark->times.end;
+    mark->times = times;
 
     for (size_t i = 0; i < sizeof(mark->forms); i++) {
         has_changed |= (other->forms[i] & ~mark->forms[i]) != 0;
@@ -41,13 +24,9 @@ bool mark_merge(struct mark *mark, const struct mark *other)
 
 void mark_value_fields(struct codec *codec, struct mark *mark)
 {
-    codec_count(codec, &mark->times_count, MARK_TIMES_MAX);
-    for (uint32_t i = 0; i < mark->times_count; i++) {
-        struct range *times = &mark->times[i];
-        codec_u64(codec, &times->start, INT64_MAX);
-        codec_u64(codec, &times->end, INT64_MAX);
-        codec_check(codec, times->start <= times->end && (i == 0 || times[-1].end + 1 < times->start));
-    }
+    codec_u64(codec, &mark->times.start, INT64_MAX);
+    codec_u64(codec, &mark->times.end, INT64_MAX);
+    codec_check(codec, mark->times.start <= mark->times.end);
 
     /* The zero bytes at the end are left out. */
     struct bytes forms = bytes_of(mark->forms, sizeof(mark->forms));

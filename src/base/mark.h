@@ -7,17 +7,23 @@
 #include "base/codec.h"
 
 enum {
-    MARK_TIMES_MAX = 8,
     MARK_FORMS = 2 * (CHANNEL_ID_MAX_BYTES + 2), /* see form_of in msg/marks.c */
     MARK_KEYS_MAX = 64,
     MARKS_PAGE_MAX = 1000 /* marks in one answer or command */
 };
 
+/* Values of id.high that are no hash. */
+enum {
+    MARK_KEY,  /* id.low is a key for the hashes of other marks */
+    MARK_VOID, /* id.low is the tag of a job that was cancelled or held. Its marks cover nothing */
+    MARK_FIRST_HASH
+};
+
 struct mark {
-    struct hash128 id; /* if `high` is 0, the mark only stores `low` as a key for the hashes of other marks */
-    struct range times[MARK_TIMES_MAX]; /* the timestamps of the erased messages; ascending, with gaps between them */
-    uint32_t times_count;
-    uint8_t forms[(MARK_FORMS + 7) / 8]; /* a bit for each form of condition that other marks of this user have */
+    /* `high` is the hash. `low` is the tag of the job, or 0 for the *head*, which says that the hash has marks. */
+    struct hash128 id;
+    struct range times;                  /* of the erased messages */
+    uint8_t forms[(MARK_FORMS + 7) / 8]; /* in a root: a bit for each form of condition that its user has */
 };
 
 struct marks {
@@ -25,13 +31,9 @@ struct marks {
     uint32_t count;
 };
 
-static inline bool mark_is_key(const struct mark *mark)
-{
-    return mark->id.high == 0;
-}
-
-/* Adds the times and forms of `other`, and returns whether that has changed the mark. If the ranges become too many, the
- * two closest are joined. So a mark never loses a time. */
+/* Returns the tag of a job, which is never 0. The time is a part of it, because a later job can have the same id. */
+uint64_t mark_tag_of(uint64_t job_id_hash, uint64_t began_ms);
+/* Adds the times and forms of `other`, which has the same id, and returns whether that has changed the mark. */
 bool mark_merge(struct mark *mark, const struct mark *other);
 /* Writes or reads all but the id. Reading needs a zeroed mark. */
 void mark_value_fields(struct codec *codec, struct mark *mark);

@@ -92,8 +92,8 @@ static inline bool selection_has_times(const struct selection *selection)
     return selection->since_ms != 0 || selection->before_ms != 0;
 }
 
-/* Whether an erasure with this selection has marks (mark.h). One that names neither users nor channels is no one's
- * erasure, and must not keep unrelated history from being imported. */
+/* Whether an erasure with this selection has marks (mark.h). One that names neither users nor channels keeps its
+ * conditions in its job. */
 static inline bool selection_leaves_marks(const struct selection *selection)
 {
     return selection->from_uid.len > 0 || selection->channel_id.len > 0 || selection->channel_prefix.len > 0;

@@ -22,6 +22,11 @@ enum { MSG_JOB_USERS_MAX_BYTES = 4 << 20 };
  * before proposing the command: nodes can differ in their answers, but must all apply it alike. */
 bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded);
 
+/* Returns the MARK_VOID marks for a page of the slot's cancelled and held erasures that have last changed after the log
+ * index *after. Advances *after past them. Errors: those of the store */
+MUST_USE enum err msg_list_voids(struct msg *msg, uint32_t slot, uint64_t *after, struct arena *arena,
+                                 struct marks *ret);
+
 /* Returns whether a job with `erase` is running in some slot of this node. */
 bool msg_has_running_erasure(struct msg *msg);
 

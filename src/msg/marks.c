@@ -8,6 +8,9 @@
 
 enum { ROOTS_CACHED_MAX = 4096 };
 
+/* These stand for "anyone": in a person's own channels, and in others. No user has such a name. */
+static const struct bytes anyone_in_case = {(const uint8_t *)"\1", 1}, anyone_else = {(const uint8_t *)"\2", 1};
+
 /* A *form* says which parts of a channel a condition tests. Bit 0: the type. The other bits: 0 for the whole id, and
  * N + 1 for a prefix of N bytes. */
 enum { FORM_TYPE = 1, FORM_ALL_CHANNELS = 2 };
@@ -18,8 +21,8 @@ static uint32_t form_of(const struct selection *selection)
     return name << 1 | (type_filter_is_set(selection->channel_type) ? FORM_TYPE : 0);
 }
 
-/* Returns the id of the user's mark with this form that would cover the channel. from_uid is empty for "anyone". */
-static struct hash128 id_of(uint64_t key, struct bytes from_uid, uint32_t form, struct channel channel)
+/* Returns the id of the head of the user's marks with this form that would cover the channel. */
+static struct hash128 head_id_of(uint64_t key, struct bytes from_uid, uint32_t form, struct channel channel)
 {
     if ((form & FORM_TYPE) == 0)
         channel.type = 0;
@@ -29,30 +32,34 @@ static struct hash128 id_of(uint64_t key, struct bytes from_uid, uint32_t form, 
     uint8_t salt[10] = {[8] = (uint8_t)form, (uint8_t)(form >> 8)};
     for (size_t i = 0; i < sizeof(key); i++)
         salt[i] = (uint8_t)(key >> 8 * i);
-    struct hash128 id = row_dedup_id(channel, from_uid, bytes_of(salt, sizeof(salt))); /* SHA-256 */
-    id.high = MAX(id.high, 1u);                                                        /* 0 is for keys */
-    return id;
+    struct hash128 hash = row_dedup_id(channel, from_uid, bytes_of(salt, sizeof(salt))); /* SHA-256 */
+    return (struct hash128){.high = MAX(hash.high, (uint64_t)MARK_FIRST_HASH)};
 }
 
-struct marks marks_of_erasure(const struct selection *selection, uint64_t began_ms, uint64_t key, struct arena *arena)
+struct marks marks_of_erasure(const struct row_delete_job *job, uint64_t key, struct arena *arena)
 {
-    uint64_t last_ms = selection->before_ms == 0 ? began_ms : MIN(began_ms, selection->before_ms - 1);
+    const struct selection *selection = &job->selection;
+    uint64_t last_ms = selection->before_ms == 0 ? job->began_ms : MIN(job->began_ms, selection->before_ms - 1);
     if (!selection_leaves_marks(selection) || selection->since_ms > last_ms)
         return (struct marks){0};
 
-    uint32_t form = form_of(selection), users_count = MAX(selection_count_users(selection), 1u), count = 0;
+    uint32_t form = form_of(selection), count = 0;
     const struct channel channel = {(uint8_t)type_filter_get(selection->channel_type),
                                     selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix};
-    struct mark *marks = arena_zero(arena, (size_t)2 * users_count * sizeof(*marks));
-    struct bytes users = selection->from_uid, name = BYTES_NONE;
-    for (uint32_t i = 0; i < users_count; i++) {
-        (void)selection_next_user(&users, &name);
-        marks[count++] =
-            (struct mark){id_of(key, name, form, channel), {{selection->since_ms, last_ms}}, .times_count = 1};
-        if (form != FORM_ALL_CHANNELS) {
-            marks[count].id = id_of(key, name, FORM_ALL_CHANNELS, channel);
-            marks[count++].forms[form / 8] = (uint8_t)(1 << form % 8);
-        }
+    struct bytes users = selection->from_uid, name;
+    if (users.len == 0)
+        users = selection->case_id.len > 0 ? anyone_in_case : anyone_else;
+
+    struct mark *marks = arena_zero(arena, (size_t)3 * MAX(selection_count_users(selection), 1u) * sizeof(*marks));
+    while (selection_next_user(&users, &name)) {
+        marks[count].id = head_id_of(key, name, FORM_ALL_CHANNELS, channel);
+        marks[count++].forms[form / 8] = (uint8_t)(1 << form % 8);
+
+        struct hash128 id = head_id_of(key, name, form, channel);
+        if (form != FORM_ALL_CHANNELS)
+            marks[count++].id = id;
+        id.low = mark_tag_of(job_id_hash(job->job), job->began_ms);
+        marks[count++] = (struct mark){.id = id, .times = {selection->since_ms, last_ms}};
     }
     return (struct marks){marks, count};
 }
@@ -62,7 +69,7 @@ struct marks marks_of_erasure(const struct selection *selection, uint64_t began_
 static bool add_key(void *arg, const struct row_mark *row)
 {
     struct marks_reader *reader = arg;
-    if (!mark_is_key(&row->mark) || reader->keys_count == MARK_KEYS_MAX)
+    if (row->mark.id.high != MARK_KEY || reader->keys_count == MARK_KEYS_MAX)
         return false;
     reader->keys[reader->keys_count++] = row->mark.id.low;
     return true;
@@ -89,8 +96,6 @@ static enum err read_mark(const struct marks_reader *reader, struct hash128 id, 
     enum err err = store_get_mark(reader->store, reader->snapshot, id, ret);
     if (err == ERR_NOT_FOUND)
         *ret = (struct row_mark){0};
-    if (err == OK && ret->log_index <= reader->after_index)
-        ret->mark.times_count = 0;
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
@@ -107,7 +112,7 @@ static enum err find_root(struct marks_reader *reader, uint64_t key, struct byte
     void *cached = map_find(reader->roots, name), *none = reader;
     if (cached == NULL) {
         struct row_mark row;
-        enum err err = read_mark(reader, id_of(key, from_uid, FORM_ALL_CHANNELS, (struct channel){0}), &row);
+        enum err err = read_mark(reader, head_id_of(key, from_uid, FORM_ALL_CHANNELS, (struct channel){0}), &row);
         if (err != OK)
             return err;
         if (map_count(reader->roots) == ROOTS_CACHED_MAX) {
@@ -123,13 +128,39 @@ static enum err find_root(struct marks_reader *reader, uint64_t key, struct byte
     return OK;
 }
 
-/* A message without a time may have been written at any time. */
-static bool has_time(const struct mark *mark, uint64_t time_ms)
+enum err marks_are_void(const struct marks_reader *reader, uint64_t tag, bool *ret)
 {
-    for (uint32_t i = 0; i < mark->times_count; i++)
-        if (time_ms == 0 || (mark->times[i].start <= time_ms && time_ms <= mark->times[i].end))
-            return true;
-    return false;
+    struct row_mark row;
+    enum err err = read_mark(reader, (struct hash128){.high = MARK_VOID, .low = tag}, &row);
+    *ret = err == OK && row.log_index != 0;
+    return err;
+}
+
+/* A search among the marks of one head. */
+struct mark_search {
+    const struct marks_reader *reader;
+    uint64_t hash, time_ms;
+    bool is_covered;
+    enum err err;
+};
+
+static bool test_mark(void *arg, const struct row_mark *row)
+{
+    struct mark_search *search = arg;
+    const struct mark *mark = &row->mark;
+    if (mark->id.high != search->hash)
+        return false;
+
+    /* A message without a time may have been written at any time. */
+    bool has_time =
+        search->time_ms == 0 || (mark->times.start <= search->time_ms && search->time_ms <= mark->times.end);
+    if (mark->id.low == 0 || !has_time || row->log_index <= search->reader->after_index)
+        return true;
+
+    bool is_void = false;
+    search->err = marks_are_void(search->reader, mark->id.low, &is_void);
+    search->is_covered = search->err == OK && !is_void;
+    return search->err == OK && is_void;
 }
 
 /* Finds out whether the marks of one user, or of "anyone", under one key cover the message. */
@@ -138,15 +169,22 @@ static enum err user_covers(struct marks_reader *reader, uint64_t key, struct by
 {
     const struct mark *root = NULL;
     enum err err = find_root(reader, key, from_uid, &root);
-    *ret = root != NULL && has_time(root, message->time_ms);
+    *ret = false;
 
     uint32_t forms_end = 2 * ((uint32_t)message->channel.id.len + 2); /* longer prefixes cannot match */
     for (uint32_t form = 0; err == OK && root != NULL && !*ret && form < forms_end; form++) {
-        struct row_mark row;
         if ((root->forms[form / 8] & 1 << form % 8) == 0)
             continue;
-        err = read_mark(reader, id_of(key, from_uid, form, message->channel), &row);
-        *ret = err == OK && has_time(&row.mark, message->time_ms);
+
+        /* The lookup of the head costs much less than the search. */
+        struct row_mark head;
+        struct hash128 id = head_id_of(key, from_uid, form, message->channel);
+        struct mark_search search = {.reader = reader, .hash = id.high, .time_ms = message->time_ms};
+        err = read_mark(reader, id, &head);
+        if (err == OK && head.log_index != 0)
+            err = store_visit_marks(reader->store, reader->snapshot, id, test_mark, &search);
+        err = err == OK ? search.err : err;
+        *ret = search.is_covered;
     }
     return err;
 }
@@ -158,7 +196,9 @@ enum err marks_cover(struct marks_reader *reader, const struct msg_written *mess
     enum err err = OK;
     assert(message->channel.id.len <= CHANNEL_ID_MAX_BYTES);
     for (uint32_t i = 0; err == OK && !by_channel && i < reader->keys_count; i++) {
-        err = user_covers(reader, reader->keys[i], BYTES_NONE, message, &by_channel);
+        err = user_covers(reader, reader->keys[i], anyone_in_case, message, &by_channel);
+        if (err == OK && !by_channel && message->was_here)
+            err = user_covers(reader, reader->keys[i], anyone_else, message, &by_channel);
         if (err == OK && !by_sender && message->from_uid.len > 0)
             err = user_covers(reader, reader->keys[i], message->from_uid, message, &by_sender);
     }

@@ -3,8 +3,13 @@
  *
  * An erasure has a mark for each of its users, with its condition on channels and its times. Without users it has one
  * for "anyone", if it names a channel id or a prefix. A hash cannot be searched by prefix, so each user also has a
- * *root*: the mark for all channels. Its `forms` say which other marks the user has, such as "a prefix of 5 bytes".
+ * *root*: the head for all channels. Its `forms` say which conditions the user has, such as "a prefix of 5 bytes".
  * So a user who was never erased costs one lookup.
+ *
+ * A message from elsewhere meets only the marks of persons: of users, and of their own channels. Any other prefix may also have unrelated
+ * history, or be that of a trial.
+ *
+ * A job that is cancelled or held has spared messages. Its marks then become void (node/upkeep/void_marks.c).
  *
  * Only slot 0 has marks. It writes them when a job begins, before any other slot has the job. A backup reads slot 0
  * first, so it has the marks of a job with `has_marks` only if its slot 0 has that job.
@@ -33,7 +38,10 @@ void marks_reader_done(struct marks_reader *reader);
 MUST_USE enum err marks_cover(struct marks_reader *reader, const struct msg_written *message, enum msg_erased *ret,
                               struct why *why);
 
-/* Returns the marks of an erasure that began at began_ms, in arena and in any order. */
-struct marks marks_of_erasure(const struct selection *selection, uint64_t began_ms, uint64_t key, struct arena *arena);
+/* Finds out whether the marks with this tag are void. Errors: as marks_cover */
+MUST_USE enum err marks_are_void(const struct marks_reader *reader, uint64_t tag, bool *ret);
+
+/* Returns the marks of an erasure, in arena and in any order. */
+struct marks marks_of_erasure(const struct row_delete_job *job, uint64_t key, struct arena *arena);
 
 #endif

@@ -17,6 +17,8 @@ static bool is_listed_in(const struct row_delete_job *row, enum job_index index)
         return row->is_partial;
     case JOB_INDEX_HELD:
         return row->state == DELETE_JOB_HELD;
+    case JOB_INDEX_VOID:
+        return row->has_marks && (row->state == DELETE_JOB_HELD || row->state == DELETE_JOB_CANCELLED);
     case JOB_INDEX_ID: /* lists every job */
         break;
     }
@@ -35,7 +37,7 @@ static bool build_key_if_listed(uint32_t slot, const struct row_delete_job *row,
     uint64_t number = 0;
     if (index == JOB_INDEX_ID)
         number = job_id_hash(row->job);
-    else if (index == JOB_INDEX_ENDED)
+    else if (index == JOB_INDEX_ENDED || index == JOB_INDEX_VOID)
         number = row->changed_index;
 
     key_job_entry(ret, slot, (uint8_t)index, name, number, row->log_index);

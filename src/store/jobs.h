@@ -16,7 +16,8 @@ enum job_index {
     JOB_INDEX_ENDED,        /* ended jobs, by changed_index */
     JOB_INDEX_PARTIAL,      /* jobs with is_partial */
     JOB_INDEX_HELD,         /* jobs that a legal hold has stopped */
-    JOB_INDEX_LAST = JOB_INDEX_HELD
+    JOB_INDEX_VOID,         /* level 2: jobs with has_marks that were cancelled or held, by changed_index */
+    JOB_INDEX_LAST = JOB_INDEX_VOID
 };
 
 /* A part of one index. Entries are ordered by name and number. Use the functions below. */
@@ -54,7 +55,7 @@ static inline struct job_range jobs_changed_after(uint64_t log_index)
 struct job_entry {
     uint64_t log_index;         /* the key of the job's row */
     struct bytes name;          /* BLOCKING: the user. Valid during the visit */
-    uint64_t number;            /* ENDED: the job's changed_index. ID: id_hash */
+    uint64_t number;            /* ENDED, VOID: the job's changed_index. ID: id_hash */
     uint64_t began_ms, id_hash; /* these two let a list sort jobs without reading their rows */
     bool erases;
 };

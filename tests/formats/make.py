@@ -235,11 +235,11 @@ def retries(*tags):
 
 
 def erased_imports():
-    """Lines that the marks of a user, a period and a prefix keep out, and the marks themselves."""
+    """Lines that the marks of a user, a period and own channels keep out, and the marks themselves."""
     old = {"channel_type": 2, "payload": "old", "timestamp": 1602000000000}
     old["import_position"] = {"timestamp": old["timestamp"], "count": 1}
     lines = [old | {"channel_id": "late", "from_uid": user} for user in ("eve", "sam")]
-    lines += [old | {"channel_id": "beside-late"}]
+    lines += [old | {"channel_id": "own:kim:2"}]
     return [["POST", "/v1/messages:batch", {"messages": lines}], ["GET", "/v1/marks", None]]
 
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Erasures that leave marks, and the imports that heed them (I131). The clients do what src/http does, but read the
  * marks from the replica of their own node, however old it is. The slots must refuse what that lets through. */
+#include "base/delete_job.h"
 #include "memdisk_internal.h"
 #include "node_clients.h"
 
@@ -14,17 +15,53 @@ static bool is_marked_by(const struct witness_job *job, const struct msg_written
     const struct witness_message message = {.from_uid = written->from_uid,
                                             .timestamp_ms =
                                                 written->time_ms != 0 ? written->time_ms : job->selection.since_ms};
-    return job->has_marks && message.timestamp_ms <= job->began_ms &&
+    bool is_of_person = job->selection.from_uid.len > 0;
+    return job->has_marks && is_of_person && message.timestamp_ms <= job->began_ms &&
            witness_job_covers(&at_any_index, written->channel, &message);
 }
 
-/* Whether a job that has begun in the slot by this index covers the message. */
-static bool is_marked(const struct witness_slot *slot, uint64_t index, const struct msg_written *written)
+static uint64_t tag_of(const struct witness_job *job)
 {
-    for (size_t i = 0; i < slot->jobs_count; i++)
-        if (slot->jobs[i].fence <= index && is_marked_by(&slot->jobs[i], written))
+    return mark_tag_of(job_id_hash(job->id), job->began_ms);
+}
+
+/* Whether a job that has begun in the slot by this index covers the message, unless slot 0 has voided its marks by
+ * void_index. */
+static bool is_marked(struct witness *witness, slot_id slot, uint64_t index, uint64_t void_index,
+                      const struct msg_written *written)
+{
+    for (size_t i = 0; i < witness->slots[slot].jobs_count; i++) {
+        const struct witness_job *job = &witness->slots[slot].jobs[i];
+        if (job->fence > index || !is_marked_by(job, written))
+            continue;
+        uint64_t voided = witness_job(witness, /* slot */ 0, job->id)->void_index;
+        if (voided == 0 || voided > void_index)
             return true;
+    }
     return false;
+}
+
+static bool is_held_somewhere(struct witness *witness, struct bytes id)
+{
+    for (slot_id slot = 0; slot < witness->world->slots; slot++) {
+        const struct witness_job *part = witness_job(witness, slot, id);
+        if (part != NULL && part->has_ended && !part->is_done)
+            return true;
+    }
+    return false;
+}
+
+void witness_apply_marks(struct witness *witness, uint64_t index, struct marks marks)
+{
+    for (size_t j = 0; j < witness->slots[0].jobs_count; j++) {
+        struct witness_job *job = &witness->slots[0].jobs[j];
+        for (uint32_t i = 0; job->void_index == 0 && i < marks.count; i++)
+            job->void_index = job->has_marks && marks.items[i].id.low == tag_of(job) ? index : 0;
+        if (job->void_index == index && !is_held_somewhere(witness, job->id))
+            world_fail(witness->world, "I131: entry %llu voids the marks of an erasure that can be certified",
+                       LLU(index));
+        tally_add(&witness->world->sim->events, "MARKS_VOIDED", job->void_index == index);
+    }
 }
 
 bool witness_is_overtaken(struct witness *witness, slot_id slot, const struct command_append *append)
@@ -42,8 +79,8 @@ bool witness_is_overtaken(struct witness *witness, slot_id slot, const struct co
 void witness_check_unmarked(struct witness *witness, slot_id slot, uint64_t index, struct channel channel,
                             const struct message_body *message, const struct command_original *original)
 {
-    const struct msg_written written = {channel, message->from_uid, original->timestamp_ms};
-    if (command_original_may_be_erased(original) && is_marked(&witness->slots[slot], index, &written))
+    const struct msg_written written = {channel, message->from_uid, .time_ms = original->timestamp_ms};
+    if (command_original_may_be_erased(original) && is_marked(witness, slot, index, UINT64_MAX, &written))
         world_fail(witness->world, "I131: entry %llu imports a message that an earlier erasure covers", LLU(index));
 }
 
@@ -59,7 +96,7 @@ static uint32_t marked_jobs_count(const struct witness *witness)
 bool op_meets_mark(struct op *op, struct machine *machine, struct command *command)
 {
     struct world *world = op->clients->world;
-    const struct witness *witness = world->sim->witness;
+    struct witness *witness = world->sim->witness;
     const struct command_part *part = command->append.parts;
     if (part->originals == NULL || marked_jobs_count(witness) == 0 || !machine_is_live(machine) ||
         machine->disk->reads_fail || machine->history->is_damaged)
@@ -73,8 +110,8 @@ bool op_meets_mark(struct op *op, struct machine *machine, struct command *comma
     struct msg_written *written = arena_alloc(&arena, part->messages_count * sizeof(*written));
     for (uint32_t m = 0; m < part->messages_count; m++)
         if (command_original_may_be_erased(&part->originals[m]))
-            written[count++] =
-                (struct msg_written){part->channel, part->messages[m].from_uid, part->originals[m].timestamp_ms};
+            written[count++] = (struct msg_written){part->channel, part->messages[m].from_uid,
+                                                    .time_ms = part->originals[m].timestamp_ms};
 
     const struct msg_query query = {.kind = MSG_QUERY_ERASED, .erased = {written, count}};
     if (node_ask(machine->node, &query, &arena, &answer, NULL) == OK && answer.applied_index != 0) {
@@ -82,8 +119,7 @@ bool op_meets_mark(struct op *op, struct machine *machine, struct command *comma
         command->append.marks_index = answer.applied_index;
         for (uint32_t i = 0; i < count; i++) {
             bool is_erased = answer.erased.data[i] != MSG_NOT_ERASED;
-            bool may_be_joined = is_erased && marked_jobs_count(witness) > MARK_TIMES_MAX;
-            if (is_erased != is_marked(&witness->slots[0], answer.applied_index, &written[i]) && !may_be_joined)
+            if (is_erased != is_marked(witness, /* slot */ 0, answer.applied_index, answer.applied_index, &written[i]))
                 world_fail(world, "I131: the marks of node %llu differ from the erasures", LLU(machine->id));
             ret |= is_erased;
         }

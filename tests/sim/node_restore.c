@@ -326,7 +326,8 @@ static bool is_marked(const struct witness *witness, struct marks_reader *marks,
         job.fence = UINT64_MAX;
         is_selected |= job.erases && witness_job_covers(&job, channel, message);
     }
-    const struct msg_written written = {.channel = channel, .from_uid = message->from_uid, .time_ms = 0};
+    const struct msg_written written = {
+        .channel = channel, .from_uid = message->from_uid, .time_ms = 0, .was_here = true};
     enum msg_erased erased = MSG_NOT_ERASED;
     return is_selected && marks_cover(marks, &written, &erased, NULL) == OK && erased != MSG_NOT_ERASED;
 }

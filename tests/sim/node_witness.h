@@ -62,7 +62,8 @@ struct witness_job {
     uint64_t fence; /* it covers the messages of earlier entries */
     bool has_ended, blocks, erases, has_marks;
     uint64_t began_ms, marks_index;
-    bool is_done; /* it has ended, and no hold has stopped it */
+    uint64_t void_index; /* in slot 0: of the entry that has voided its marks; 0: none */
+    bool is_done;        /* it has ended, and no hold has stopped it */
 };
 
 /* A delete or an edit with `erase`, or the end of such a job. */
@@ -158,6 +159,7 @@ struct witness_job *witness_job(struct witness *witness, slot_id slot, struct by
 void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, const struct command *whole);
 /* node_marks.c: whether an erasure has begun in the slot since the import has read the marks. */
 bool witness_is_overtaken(struct witness *witness, slot_id slot, const struct command_append *append);
+void witness_apply_marks(struct witness *witness, uint64_t index, struct marks marks);
 /* Checks a message that is about to be stored (I131). */
 void witness_check_unmarked(struct witness *witness, slot_id slot, uint64_t index, struct channel channel,
                             const struct message_body *message, const struct command_original *original); /* I49 */

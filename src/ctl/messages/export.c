@@ -270,6 +270,9 @@ static int export_all(struct export *export)
                    client_plural(export->held_channel_count, "channel").text,
                    is_whole_cluster ? "reading them needs the role admin" : "only an export of all channels has them");
 
+    if (code == CTL_OK && !is_whole_cluster && ctl_has_marks(export->ctl))
+        ctl_notice("only an export of all channels says whom you have erased: erase them again in a copy, before you "
+                   "import older history there");
     if (code != CTL_OK || !is_whole_cluster)
         return code;
     buf_clear(&export->line);

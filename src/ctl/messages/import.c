@@ -119,14 +119,15 @@ static int run_import(struct import *import)
     if (import_is_dry_run(import))
         import->blocked_users = ctl_get_blocked_users(import->ctl);
 
-    import->sends_original_channel = import->fixed_channel != NULL && ctl_knows_marks(import->ctl);
+    import->server_knows_marks = ctl_knows_marks(import->ctl);
 
     /* With --channel there is only one channel, and so only one worker could have lines. */
     start_workers(import, import->fixed_channel != NULL ? 1 : import->ctl->flags.connections);
     import_read_all(import);
     end_workers(import);
 
-    /* Each worker has set the limits of its own channels. The retention rules and blocked users come last. */
+    /* Each worker has set the limits of its own channels. The marks, retention rules and blocked users come last. */
+    import_add_marks(import);
     import_apply_settings(import, import->ctl->client, &import->cluster_settings,
                           /* has_failed_lines */ import->counts[FAILED] > 0);
 
@@ -139,6 +140,7 @@ static int run_import(struct import *import)
     map_free(import->targets, free_target);
     map_free(import->blocked_users, NULL);
     free_settings(&import->cluster_settings);
+    free_settings(&import->marks);
     free(import->strays.lines);
     buf_done(&import->text);
     return code;

@@ -77,6 +77,7 @@ struct import_target {
 
     /* Used only by the worker's thread: */
     uint64_t failed_line;     /* the failed line that has stopped the channel; 0: none */
+    bool has_kept_line;       /* the server has accepted a line that is not erased */
     bool has_filled_seqs;     /* a hole for erased_seqs was sent after the current request */
     struct range erased_seqs; /* of the last erased lines, if the server has made no hole for them; start 0: none */
     /* Owned; of the server's messages, to compare lines with (add_stored_fingerprint). NULL: not fetched. */
@@ -164,10 +165,11 @@ struct import {
     struct map *targets;                              /* owned; type and id -> struct import_target */
     struct import_target *first_target, *last_target; /* all targets, in the order of the input */
     const struct ctl_channel *fixed_channel;          /* the channel given by --channel, or NULL */
-    bool sends_original_channel;                      /* with --channel, unless the server knows no marks */
-    struct map *blocked_users;                        /* owned; in a dry run, the blocked users */
-    size_t waiting_bytes;                             /* the memory of the waiting lines of all targets */
-    struct deferred_settings cluster_settings;        /* retention rules and blocked users */
+    bool server_knows_marks;
+    struct map *blocked_users;                 /* owned; in a dry run, the blocked users */
+    size_t waiting_bytes;                      /* the memory of the waiting lines of all targets */
+    struct deferred_settings marks;            /* of erasures; not sent yet */
+    struct deferred_settings cluster_settings; /* retention rules and blocked users */
     struct {
         uint64_t *lines; /* owned; the failed lines whose channel is unknown */
         uint32_t count, capacity;
@@ -250,9 +252,13 @@ bool import_predict_erased(struct import_worker *worker, struct import_item *ite
  *
  * The user will import failed lines again, and a setting could then delete or refuse their messages. So a setting is
  * not applied if the caller passes has_failed_lines, or if a line of the setting's own channel has failed. The setting
- * then counts as failed too, unless the server already has it. */
-void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
+ * then counts as failed too, unless the server already has it. Returns false if a setting has failed. */
+bool import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
                            bool has_failed_lines);
+/* Sends the marks that were read so far. They must cover the lines that follow them. But an export has them at its end,
+ * so that they leave its own messages alone: its erasures may still have been running. Returns false if the import has
+ * stopped. Thread: main. */
+bool import_add_marks(struct import *import);
 void import_run_worker(void *arg); /* the function of a worker's thread; arg is its struct import_worker */
 
 /* ---- import_input.c ------------------------------------------------------------------------ */

@@ -98,6 +98,8 @@ static bool is_omitted_from_request(const struct import *import, const struct im
 {
     if (words_has("message_id adjust_timestamp", member->key))
         return true;
+    if (words_has("recovered", member->key))
+        return !import->server_knows_marks;
     if (words_has("client_msg_no", member->key))
         return member->kind == JVALUE_STRING && member->string.len == 0;
     if (words_has("timestamp", member->key))
@@ -114,7 +116,8 @@ static void write_original_channel(struct import *import, const struct jvalue *l
 {
     uint64_t type = client_json_u64(line, "channel_type", UINT64_MAX);
     const struct channel channel = {(uint8_t)type, client_json_text_of(jvalue_find(line, "channel_id"))};
-    if (!import->sends_original_channel || type > UINT8_MAX || channel_check(channel, /* why */ NULL) != OK)
+    if (import->fixed_channel == NULL || !import->server_knows_marks || type > UINT8_MAX ||
+        channel_check(channel, /* why */ NULL) != OK)
         return;
     jwrite_member_u64(out, "original_channel_type", type);
     jwrite_member_string(out, "original_channel_id", channel.id);
@@ -453,9 +456,9 @@ static void fail_line(struct import *import, const struct import_target *target,
 
 /* Keeps a setting until the messages are stored, because it could delete or refuse them. target: the channel whose
  * limits it has, or NULL for a setting of the whole cluster. */
-static void defer_setting(struct import *import, struct bytes text, struct import_target *target)
+static void defer_setting(struct import *import, struct deferred_settings *list, struct bytes text,
+                          struct import_target *target)
 {
-    struct deferred_settings *list = target == NULL ? &import->cluster_settings : &target->worker->retention_limits;
     struct deferred_setting setting = {.line = import->line, .target = target};
     struct why why = {0};
 
@@ -548,8 +551,12 @@ static bool process_line(struct import *import, struct bytes text)
 
     if (is_setting(line, "hold"))
         return apply_protection(import, text, /* target */ NULL);
-    if (is_setting(line, "block") || is_setting(line, "rule") || is_setting(line, "erasures")) {
-        defer_setting(import, text, /* target */ NULL);
+    if (is_setting(line, "erasures")) {
+        defer_setting(import, &import->marks, text, /* target */ NULL);
+        return true;
+    }
+    if (is_setting(line, "block") || is_setting(line, "rule")) {
+        defer_setting(import, &import->cluster_settings, text, /* target */ NULL);
         return true;
     }
 
@@ -561,10 +568,10 @@ static bool process_line(struct import *import, struct bytes text)
     if (is_setting(line, "retention")) {
         if (overrides_rules(import, line))
             return apply_protection(import, text, target);
-        defer_setting(import, text, target);
+        defer_setting(import, &target->worker->retention_limits, text, target);
         return true;
     }
-    return queue_message(import, line, target);
+    return import_add_marks(import) && queue_message(import, line, target);
 }
 
 /* Passes each worker its batch, even if that is not full. Returns false if the import has stopped. */

@@ -96,7 +96,7 @@ static void settle_erased(struct import_worker *worker, struct import_item *item
         bool continues = erased->start != 0 && erased->end + 1 == item->seqs.start;
         *erased = (struct range){continues ? erased->start : item->seqs.start, item->seqs.end};
     }
-    import_settle(worker, item, ERASED);
+    import_settle(worker, item, item->is_hole ? DUPLICATE : ERASED);
 }
 
 /* Handles a line whose seq is not the next one. If only erased lines are missing, stores a hole for them. Returns whether
@@ -144,6 +144,7 @@ static void settle_accepted(struct import_worker *worker, struct import_item *it
         settle_erased(worker, item, result);
         return;
     }
+    item->target->has_kept_line = true;
     if (import_is_dry_run(worker->import)) {
         import_predict(worker, item);
         return;
@@ -308,16 +309,24 @@ static bool channel_has_failed_lines(const struct import_target *target)
     return target->failed_line != 0 || target->is_stopped_by_stray;
 }
 
-void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
+bool import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
                            bool has_failed_lines)
 {
     struct ctl_setting setting = {
         .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import_is_dry_run(import)};
     unsigned tries = 0;
+    bool has_all = true;
 
     for (size_t i = 0; i < list->count && !import_has_stopped(import);) {
         const struct deferred_setting *deferred = &list->items[i];
         setting.line = deferred->json;
+
+        /* Limits would create a channel of which an erasure has left nothing, perhaps not even the name. */
+        if (deferred->target != NULL && deferred->target->erased_seqs.start != 0 && !deferred->target->has_kept_line) {
+            import_count_outcome(import, deferred->line, DUPLICATE);
+            i++;
+            continue;
+        }
 
         setting.channel = deferred->target == NULL ? NULL : &deferred->target->channel;
         setting.last_seq = deferred->target == NULL ? 0 : deferred->target->last_seq;
@@ -329,6 +338,7 @@ void import_apply_settings(struct import *import, struct client *client, const s
             continue; /* with the same setting */
         }
 
+        has_all &= code == CTL_OK;
         if (code == CTL_OK)
             import_count_outcome(import, deferred->line, setting.already_exists ? DUPLICATE : HOLE_OR_SETTING_STORED);
         else
@@ -339,6 +349,18 @@ void import_apply_settings(struct import *import, struct client *client, const s
 
     map_free(setting.blocked_users, NULL); /* a cache that ctl_import_setting may have filled */
     buf_done(&setting.problem);
+    return has_all;
+}
+
+bool import_add_marks(struct import *import)
+{
+    if (import->marks.count == 0)
+        return true;
+    if (!import_apply_settings(import, import->ctl->client, &import->marks, /* has_failed_lines */ false))
+        import_stop(import, ctl_fail(CTL_REFUSED, "without these marks, an import could store erased messages"));
+    for (; import->marks.count > 0; import->marks.count--)
+        json_decref(import->marks.items[import->marks.count - 1].json);
+    return !import_has_stopped(import);
 }
 
 /* Waits for the next batch. Returns NULL if the input has ended, or the import has stopped. */

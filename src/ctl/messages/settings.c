@@ -131,6 +131,14 @@ bool ctl_knows_marks(struct ctl *ctl)
     return !is_first_release;
 }
 
+bool ctl_has_marks(struct ctl *ctl)
+{
+    json_t *page = NULL;
+    bool ret = ctl_get_quietly(ctl, marks_path, &page) == 200 && json_is_string(json_object_get(page, "marks"));
+    json_decref(page);
+    return ret;
+}
+
 /* Appends a line for each page of marks. */
 static int export_marks(struct ctl *ctl, struct buf *out)
 {

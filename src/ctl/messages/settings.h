@@ -21,6 +21,8 @@ int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied);
 
 /* Returns false only if the server is of 0.1.0, which has no marks of erasures. Thread: main. */
 bool ctl_knows_marks(struct ctl *ctl);
+/* Returns whether the cluster has marks, and the token may see that. Thread: main. */
+bool ctl_has_marks(struct ctl *ctl);
 
 /* Returns a map whose keys are the blocked users; the caller frees it. If they cannot be read, prints a warning and
  * returns NULL. Thread: main. */

@@ -10,9 +10,16 @@ static_assert(2 * HTTP_BATCH_MAX_MESSAGES <= ENTRY_MESSAGES_MAX, "one query has 
 /* Returns for how many channels the item is looked up: none, its own, or also its original one. */
 static uint32_t lookups_of(const struct message_input *item)
 {
-    if (item->err != OK || !command_original_may_be_erased(&item->original))
+    if (item->err != OK || !message_input_has_original(item))
         return 0;
     return item->original_channel.id.len > 0 ? 2 : 1;
+}
+
+/* Returns 0 if that is unknown. An import position with the time 0 is before the first line that has a time of its own. */
+static uint64_t written_ms(const struct command_original *original)
+{
+    const struct import_position position = original->import_position;
+    return original->seq == 0 && position.count != 0 && position.time_ms == 0 ? 0 : original->timestamp_ms;
 }
 
 static void on_marks_read(struct request *req)
@@ -62,7 +69,7 @@ void erased_check_start(struct request *req, struct erased_check *check)
     for (const struct message_input *item = check->items; item < check->items + check->count; item++)
         for (uint32_t i = 0; i < lookups_of(item); i++)
             *messages++ = (struct msg_written){i == 0 ? item->channel : item->original_channel, item->message.from_uid,
-                                               item->original.timestamp_ms};
+                                               written_ms(&item->original), item->is_recovered};
 
     request_prepare_read(req, &req->call, /* slot */ 0, NODE_LINEARIZABLE);
     req->call.read.queries = &check->query;
@@ -70,27 +77,47 @@ void erased_check_start(struct request *req, struct erased_check *check)
     request_wait_calls(req, &req->call, 1, on_marks_read);
 }
 
-/* Whether the item's channel must stay out of the Raft log. */
-static bool has_erased_name(const struct erased_check *check, const struct message_input *item)
+static bool is_hole(const struct message_input *item)
 {
-    const struct selection sender = {.from_uid = item->message.from_uid};
-    if (item->erased != MSG_ERASED_CHANNEL && !selection_forgets(&sender, item->channel, /* has_settings */ false))
-        return false;
+    return item->original.end_seq != 0;
+}
 
-    for (const struct message_input *other = check->items; other < check->items + check->count; other++)
-        if (other->err == OK && other->erased == MSG_NOT_ERASED && channel_is_equal(other->channel, item->channel))
+/* Whether the channel's name must stay out of the Raft log: it is that of an erased person, and no message needs it. */
+static bool has_erased_name(const struct erased_check *check, struct channel channel)
+{
+    bool ret = false;
+    for (const struct message_input *item = check->items; item < check->items + check->count; item++) {
+        const struct selection sender = {.from_uid = item->message.from_uid};
+        if (item->err != OK || !channel_is_equal(item->channel, channel))
+            continue;
+        if (item->erased == MSG_NOT_ERASED && !is_hole(item))
             return false;
-    return true;
+        ret = ret || item->erased == MSG_ERASED_CHANNEL ||
+              (item->erased == MSG_ERASED_SENDER && !is_hole(item) &&
+               selection_forgets(&sender, channel, /* has_settings */ false));
+    }
+    return ret;
 }
 
 void erased_check_make_holes(const struct erased_check *check)
 {
-    for (struct message_input *item = check->items; item < check->items + check->count; item++) {
-        if (item->erased == MSG_NOT_ERASED || item->original.seq == 0 || has_erased_name(check, item))
+    bool has_erased = false;
+    for (uint32_t i = 0; i < check->count; i++)
+        has_erased |= check->items[i].erased != MSG_NOT_ERASED;
+
+    for (struct message_input *item = check->items; has_erased && item < check->items + check->count; item++) {
+        if (item->err != OK || item->original.seq == 0 || (item->erased == MSG_NOT_ERASED && !is_hole(item)))
             continue;
-        item->message = (struct message_body){0};
-        item->original.end_seq = item->original.seq;
-        item->original.is_erased = true;
+
+        if (has_erased_name(check, item->channel)) {
+            item->erased = MSG_ERASED_CHANNEL;
+        } else if (is_hole(item)) {
+            item->erased = MSG_NOT_ERASED;
+        } else {
+            item->message = (struct message_body){0};
+            item->original.end_seq = item->original.seq;
+            item->original.is_erased = true;
+        }
     }
 }
 

@@ -19,8 +19,8 @@ struct erased_check {
 /* Sets `erased` of each item, and then runs check->next. An erased message that is no import also gets ERR_ERASED. If
  * slot 0 cannot answer, this replies with the error instead. req->state must point to `check`. */
 void erased_check_start(struct request *req, struct erased_check *check);
-/* Turns the erased messages that have a seq into holes, so that later messages keep their seqs. It leaves a channel out
- * if all its items are erased, and its name is that of the erased person, or was erased itself. */
+/* Turns the erased messages that have a seq into holes, so that later messages keep their seqs. If all messages of a
+ * channel are erased, and its name is that of the erased person, it leaves the channel out, also its holes. */
 void erased_check_make_holes(const struct erased_check *check);
 /* Notes in an APPEND of the checked items when the marks were read. The slot refuses it if an erasure has begun since. */
 void erased_check_stamp(const struct erased_check *check, struct command *append);

@@ -116,6 +116,8 @@ static enum err read_marks(struct request *req, struct marks *ret, bool *ret_is_
     bool is_base64 = text != NULL && text->kind == JVALUE_STRING && base64_decode(text->string, &req->arena, &encoded);
     struct codec codec = codec_reader(encoded, &req->arena);
     marks_fields(&codec, ret);
+    for (uint32_t i = 0; i < ret->count; i++)
+        codec_check(&codec, ret->items[i].id.high != MARK_VOID);
     if (!is_base64 || !codec_is_done(&codec))
         return why_set(why, ERR_BAD_PARAMETER, "'marks' must be the unchanged string of an export");
     if (!node_level_is_reached(http_node(req->http), WIRE_LEVEL_2))

@@ -362,6 +362,8 @@ static enum err read_import_members(struct request *req, struct message_input *i
         err = json_fields_bool(object, "adjust_timestamp", &original->may_be_raised, &why);
     if (err == OK)
         err = read_original_channel(req, item, object, &why);
+    if (err == OK)
+        err = json_fields_bool(object, "recovered", &item->is_recovered, &why);
 
     if (err == OK && original->may_be_raised && (original->import_position.count == 0 || original->seq != 0))
         err =

@@ -15,7 +15,8 @@ struct message_input {
     struct channel original_channel; /* of an imported message, whose erasures count too; empty id: none */
     struct message_body message;
     struct command_original original;
-    uint8_t erased; /* enum msg_erased; erased.c sets it */
+    bool is_recovered; /* it is from a backup of this cluster */
+    uint8_t erased;    /* enum msg_erased; erased.c sets it */
     bool has_expected_last_seq;
     uint64_t expected_last_seq;
     /* part and index are for batches (batch.c): the index of the message's struct part, and the index of the message

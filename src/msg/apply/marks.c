@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes marks (msg/marks.h): those of an erasure, and those of the command MARKS, which an export has brought.
+/* Writes marks (msg/marks.h): those of an erasure, and those of the command MARKS. These are from an export, or void
+ * a job's marks.
  *
  * An import asks slot 0 which of its messages are erased, and then sends the others to their slots. An erasure can begin
  * in between. So each slot stores the log index at which slot 0 had the marks of the slot's latest erasure, and refuses
@@ -16,7 +17,7 @@ static enum err plan_changes(struct job_lookup lookup, struct marks marks, struc
         struct mark_change *change = &ret->items[ret->count];
         enum err err = store_get_mark(lookup.store, lookup.snapshot, marks.items[i].id, &change->old);
         if (err == ERR_NOT_FOUND)
-            change->old = (struct row_mark){.mark.id = marks.items[i].id};
+            change->old = (struct row_mark){.mark = marks.items[i]};
         else if (err != OK)
             return why_set(why, err, "cannot read the marks of erasures");
         change->mark = change->old.mark;
@@ -35,8 +36,8 @@ static enum err read_keys(struct job_lookup lookup, uint64_t *ret_first, uint32_
     return err;
 }
 
-enum err marks_plan_erasure(struct job_lookup lookup, const struct selection *selection, uint64_t began_ms,
-                            struct mark_changes *ret, struct why *why)
+enum err marks_plan_erasure(struct job_lookup lookup, const struct row_delete_job *job, struct mark_changes *ret,
+                            struct why *why)
 {
     uint64_t key = 0;
     uint32_t keys_count = 0;
@@ -46,9 +47,9 @@ enum err marks_plan_erasure(struct job_lookup lookup, const struct selection *se
 
     enum err err = read_keys(lookup, &key, &keys_count, why);
     if (keys_count == 0)
-        key = hash64_of_pair(began_ms, selection->names_hash); /* that hash has a random salt */
+        key = hash64_of_pair(job->began_ms, job->selection.names_hash); /* that hash has a random salt */
     if (err == OK)
-        err = plan_changes(lookup, marks_of_erasure(selection, began_ms, key, lookup.arena), ret, why);
+        err = plan_changes(lookup, marks_of_erasure(job, key, lookup.arena), ret, why);
     ret->has_new_key = keys_count == 0 && ret->count > 0;
     ret->new_key = key;
     return err;
@@ -63,7 +64,7 @@ static void put_mark(struct msg *msg, struct slot *slot, const struct row_mark *
 void marks_write(struct msg *msg, struct slot *slot, const struct entry *entry, const struct mark_changes *changes)
 {
     if (changes->has_new_key)
-        put_mark(msg, slot, &(struct row_mark){entry->index, {.id.low = changes->new_key}});
+        put_mark(msg, slot, &(struct row_mark){entry->index, {.id = {.high = MARK_KEY, .low = changes->new_key}}});
     for (const struct mark_change *one = changes->items; one != NULL && one < changes->items + changes->count; one++) {
         if (one->old.log_index != 0)
             slot_digest_sub(slot, row_mark_hash(&one->old));
@@ -78,10 +79,8 @@ static struct marks without_future(struct marks marks, uint64_t now_ms, struct a
     for (uint32_t i = 0; i < marks.count; i++) {
         struct mark *mark = &copies[i];
         *mark = marks.items[i];
-        while (mark->times_count > 0 && mark->times[mark->times_count - 1].start > now_ms)
-            mark->times_count--;
-        if (mark->times_count > 0)
-            mark->times[mark->times_count - 1].end = MIN(mark->times[mark->times_count - 1].end, now_ms);
+        mark->times.end = MIN(mark->times.end, now_ms);
+        mark->times.start = MIN(mark->times.start, mark->times.end);
     }
     return (struct marks){copies, marks.count};
 }
@@ -97,7 +96,7 @@ static enum err plan_command(struct job_lookup lookup, const struct command *com
     if (err == OK)
         err = plan_changes(lookup, without_future(command->marks, command->time_ms, lookup.arena), ret, why);
     for (uint32_t i = 0; i < ret->count; i++)
-        keys_count += mark_is_key(&ret->items[i].mark) && ret->items[i].old.log_index == 0;
+        keys_count += ret->items[i].mark.id.high == MARK_KEY && ret->items[i].old.log_index == 0;
     *ret_fits = keys_count <= MARK_KEYS_MAX;
     return err;
 }

@@ -17,7 +17,7 @@ struct mark_changes {
 };
 
 /* Makes the reads for the marks of an erasure. There are no changes outside slot 0, or if the marks exist already. */
-MUST_USE enum err marks_plan_erasure(struct job_lookup lookup, const struct selection *selection, uint64_t began_ms,
+MUST_USE enum err marks_plan_erasure(struct job_lookup lookup, const struct row_delete_job *job,
                                      struct mark_changes *ret, struct why *why);
 void marks_write(struct msg *msg, struct slot *slot, const struct entry *entry, const struct mark_changes *changes);
 

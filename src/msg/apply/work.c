@@ -19,9 +19,9 @@ struct msg_work msg_work_bound(uint8_t kind)
         return (struct msg_work){16, SLOT_ROWS, MESSAGE_PAYLOAD_MAX_BYTES + 16 * KIB};
     case COMMAND_RAISE_FLOOR: /* it may also write the rows of all running jobs again */
         return (struct msg_work){65000, 80000, 20 * MIB};
-    case COMMAND_DELETE_JOB: /* a user has up to two marks */
-        return (struct msg_work){2 * WORK_JOB_USER_ROWS + 5 * SELECTION_USERS_MAX + MARK_KEYS_MAX + 1,
-                                 WORK_JOB_USER_ROWS + 2 * SELECTION_USERS_MAX + 2 * SLOT_ROWS, 6 * MIB};
+    case COMMAND_DELETE_JOB: /* a user has up to three rows of marks */
+        return (struct msg_work){2 * WORK_JOB_USER_ROWS + 6 * SELECTION_USERS_MAX + MARK_KEYS_MAX + 1,
+                                 WORK_JOB_USER_ROWS + 3 * SELECTION_USERS_MAX + 2 * SLOT_ROWS, 6 * MIB};
     case COMMAND_MARKS:
         return (struct msg_work){MARKS_PAGE_MAX + MARK_KEYS_MAX + 2, MARKS_PAGE_MAX + SLOT_ROWS, 512 * KIB};
     case COMMAND_FORGET:

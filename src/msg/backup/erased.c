@@ -123,10 +123,14 @@ static bool has_all_names(const struct selection *selection)
     return (selection->withheld & ~(selection->from_uid.len > 0 ? SELECTION_FROM_UID : 0)) == 0;
 }
 
+/* Void marks, and those that cannot be read, count as none. That leaves more messages out, and never fewer. */
 static bool has_marks(const struct merge_filter *filter, const struct row_delete_job *job)
 {
+    bool is_void = true;
     return job->has_marks && job->selection.since_ms <= job->began_ms &&
-           map_find(filter->options.later->marked_jobs, job->job) != NULL;
+           map_find(filter->options.later->marked_jobs, job->job) != NULL &&
+           marks_are_void(&filter->marks, mark_tag_of(job_id_hash(job->job), job->began_ms), &is_void) == OK &&
+           !is_void;
 }
 
 static bool lists_channel(const struct row_delete_job *job, uint64_t number)
@@ -163,7 +167,7 @@ static enum err judge_by_marks(struct merge_filter *filter, const struct store_r
                                enum verdict *verdict, struct why *why)
 {
     const struct msg_written written = {
-        .channel = row->channel, .from_uid = row->message.body.from_uid, .time_ms = time_ms};
+        .channel = row->channel, .from_uid = row->message.body.from_uid, .time_ms = time_ms, .was_here = true};
     enum msg_erased erased = MSG_NOT_ERASED;
     enum err err = marks_cover(&filter->marks, &written, &erased, why);
     if (erased != MSG_NOT_ERASED)

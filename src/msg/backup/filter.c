@@ -102,6 +102,7 @@ static void settle_job(const struct merge_filter *filter, struct row_delete_job 
     row->blocks = blocks;
     if (row->state == DELETE_JOB_RUNNING) {
         row->state = DELETE_JOB_CANCELLED;
+        row->has_marks = false; /* it may have finished, so they must not become void */
         row->ended_index = row->changed_index;
         row->ended_ms = row->changed_ms;
     }
@@ -218,7 +219,8 @@ bool filter_takes_row(struct msg_merge *merge, const struct backup_row *row)
 static enum err put_waiting_user(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     struct merge_filter *filter = merge->filter;
-    const struct msg_written any = {.channel = row->decoded.channel, .from_uid = row->decoded.from_uid};
+    const struct msg_written any = {
+        .channel = row->decoded.channel, .from_uid = row->decoded.from_uid, .was_here = true};
     struct user_key space;
     bool stays = map_find(filter->senders, user_key_of(any.channel, any.from_uid, &space)) != NULL;
     if (!stays && filter->options.kind == MSG_FILTER_BY_MARKS) {

@@ -179,6 +179,7 @@ static void begin_job(struct msg_spread *spread, struct spread_job *job)
                                  .blocks = job->blocks_everywhere,
                                  .has_blocked = job->row.has_blocked,
                                  .erases = job->row.erases,
+                                 .has_marks = can_run && job->row.has_marks, /* a loss must not void them */
                                  .origin = job->row.origin,
                                  .began_ms = job->row.began_ms};
     /* The selection may come from a slot where the job has ended. A blocked user's name is then marked as withheld,

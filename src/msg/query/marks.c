@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The two queries of marks (msg/marks.h): which messages are erased, and a page of all marks. */
+/* The queries of marks (msg/marks.h): which messages are erased, a page of marks, and the jobs whose marks are void. */
 #include "msg/marks.h"
 
-#include "msg/apply/state.h"
+#include "msg/apply/jobs.h"
+#include "msg/jobs.h"
 
 enum err msg_find_erased(struct msg *msg, const struct msg_erased_query *query, struct arena *arena,
                          struct msg_answer *ret, struct why *why)
@@ -31,19 +32,64 @@ enum err msg_find_erased(struct msg *msg, const struct msg_erased_query *query, 
 struct marks_page {
     struct mark *items;
     uint32_t count;
+    const struct marks_reader *reader;
+    enum err err;
 };
 
-static bool add_to_page(void *arg, const struct row_mark *row)
+/* Void marks do not travel. An import could otherwise void the marks of the cluster that takes it. */
+static bool add_unless_void(void *arg, const struct row_mark *row)
 {
     struct marks_page *page = arg;
-    page->items[page->count++] = row->mark;
-    return page->count < MARKS_PAGE_MAX;
+    bool is_void = row->mark.id.high == MARK_VOID;
+    if (row->mark.id.high >= MARK_FIRST_HASH && row->mark.id.low != 0)
+        page->err = marks_are_void(page->reader, row->mark.id.low, &is_void);
+    if (!is_void)
+        page->items[page->count++] = row->mark;
+    return page->err == OK && page->count < MARKS_PAGE_MAX;
 }
 
 enum err msg_list_marks(struct msg *msg, struct hash128 first, struct arena *arena, struct marks *ret, struct why *why)
 {
-    struct marks_page page = {.items = arena_alloc(arena, MARKS_PAGE_MAX * sizeof(*page.items))};
-    enum err err = store_visit_marks(msg->store, /* snapshot */ NULL, first, add_to_page, &page);
+    const struct marks_reader reader = {.store = msg->store};
+    struct marks_page page = {.items = arena_alloc(arena, MARKS_PAGE_MAX * sizeof(*page.items)), .reader = &reader};
+    enum err err = store_visit_marks(msg->store, /* snapshot */ NULL, first, add_unless_void, &page);
+    err = err == OK ? page.err : err;
     *ret = (struct marks){page.items, page.count};
     return err == OK ? OK : why_set(why, err, "cannot read the marks of erasures");
+}
+
+/* One entry changes at most WORK_FLOOR_JOBS jobs, and they must be in one page. */
+enum { VOIDS_MAX = MARKS_PAGE_MAX - WORK_FLOOR_JOBS };
+
+struct voids {
+    struct ranges tags;
+    uint32_t count;
+    uint64_t last_index;
+};
+
+static bool add_void(void *arg, const struct job_entry *entry)
+{
+    struct voids *voids = arg;
+    if (voids->count == MARKS_PAGE_MAX || (voids->count >= VOIDS_MAX && entry->number != voids->last_index))
+        return false;
+    uint64_t tag = mark_tag_of(entry->id_hash, entry->began_ms);
+    ranges_add(&voids->tags, tag, tag); /* sorts them. Tags are odd, so no two are joined */
+    voids->count++;
+    voids->last_index = entry->number;
+    return true;
+}
+
+enum err msg_list_voids(struct msg *msg, uint32_t slot, uint64_t *after, struct arena *arena, struct marks *ret)
+{
+    struct voids voids = {.last_index = *after};
+    const struct job_range range = {JOB_INDEX_VOID, JOB_RANGE_AFTER, .number = *after};
+    enum err err = store_visit_jobs(msg->store, /* snapshot */ NULL, slot, range, add_void, &voids);
+
+    struct mark *marks = arena_zero(arena, voids.tags.count * sizeof(*marks));
+    for (size_t i = 0; i < voids.tags.count; i++)
+        marks[i].id = (struct hash128){.high = MARK_VOID, .low = voids.tags.items[i].start};
+    *ret = (struct marks){marks, (uint32_t)voids.tags.count};
+    *after = voids.last_index;
+    ranges_done(&voids.tags);
+    return err;
 }

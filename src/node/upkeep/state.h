@@ -56,6 +56,7 @@ struct upkeep {
     struct flush *flush;               /* owned, flush.c */
     struct expiry *expiry;             /* owned, expiry.c */
     struct rule_copies *rule_copies;   /* owned, rule_copies.c */
+    struct voiding *voidings;          /* owned; one for each slot */
     struct job_poll *job_poll;         /* owned, job_poll.c */
     struct consumer_lag *consumer_lag; /* owned, consumer_lag.c */
     struct sender_sweep *sender_sweep; /* owned, sender_sweep.c */
@@ -85,6 +86,10 @@ struct rule_copies *rule_copies_new(uint32_t slots);
 void rule_copies_free(struct rule_copies *copies); /* no call may be open */
 void rule_copies_each_second(struct node *node);
 void rule_copies_offer(const struct node *node, struct node_metrics *ret);
+
+/* void_marks.c. Returns the state of each slot, which the caller frees when no call is open. */
+struct voiding *void_marks_new(uint32_t slots);
+void void_marks_each_second(struct node *node);
 
 struct job_poll *job_poll_new(uint32_t slots);
 void job_poll_free(struct job_poll *poll); /* no call and no background work may be open */

@@ -19,6 +19,7 @@ struct upkeep *upkeep_new(uint32_t slots_count)
     upkeep->flush = flush_new();
     upkeep->expiry = expiry_new(slots_count);
     upkeep->rule_copies = rule_copies_new(slots_count);
+    upkeep->voidings = void_marks_new(slots_count);
     upkeep->job_poll = job_poll_new(slots_count);
     upkeep->consumer_lag = consumer_lag_new();
     upkeep->sender_sweep = sender_sweep_new(slots_count);
@@ -33,6 +34,7 @@ void upkeep_free(struct upkeep *upkeep)
     flush_free(upkeep->flush);
     expiry_free(upkeep->expiry, upkeep->slots_count);
     rule_copies_free(upkeep->rule_copies);
+    free(upkeep->voidings);
     job_poll_free(upkeep->job_poll);
     consumer_lag_free(upkeep->consumer_lag);
     sender_sweep_free(upkeep->sender_sweep);
@@ -97,6 +99,7 @@ void upkeep_each_second(struct node *node)
 
     expiry_each_second(node);
     rule_copies_each_second(node);
+    void_marks_each_second(node);
     job_poll_each_second(node);
     consumer_lag_each_second(node);
     sender_sweep_each_second(node);

@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """No import brings back what an erasure has covered."""
 import json
+import os
 import time
 
-from tests.lib import Daemon, check, equal, wait_job
+from tests.lib import PATIENCE, Daemon, check, equal, run, wait_job, wait_until
 from tests.lib.planted import Searcher, new_secret, pieces_of
 
-from .lib import Client
+from .lib import Client, path_of
 from .test_access import Guarded, make_token
 from .test_import import OLD, ctl, line_of, load, text_of
 
@@ -47,6 +48,8 @@ def test_an_import_leaves_out_an_erased_person(daemon):
 
     # Neither a missing time nor an adjusted one makes an old line new.
     equal(load(daemon, text_of([line_of("m-timeless", "old", from_uid="m-ann")]))[0], {"deleted": 1, "erased": 1})
+    untimed = [line_of("m-timeless", "old", from_uid="m-ann"), line_of("m-timeless", "new", timestamp=now)]
+    equal(load(daemon, text_of(untimed))[0], {"stored": 1, "deleted": 1, "erased": 1})
     unsorted = [line_of("m-unsorted", "new", timestamp=now), *talk("m-unsorted")[:2]]
     equal(
         load(daemon, text_of(unsorted), "--adjust-times")[0], {"stored": 2, "other_time": 1, "deleted": 1, "erased": 1}
@@ -131,16 +134,56 @@ def test_later_lines_keep_their_seqs_in_a_channel_with_her_name(daemon):
     equal([one["message_seq"] for one in Client(daemon).page((2, "dm-dee-bob"))["messages"]], [4, 5, 9])
 
 
-def test_a_copy_has_the_messages_that_a_hold_has_kept(_daemon):
+def test_copies_have_the_messages_that_a_hold_has_kept(_daemon):
     with Daemon() as source, Daemon() as copy:
-        Client(source).send((2, "held"), "evidence", from_uid="ann")
+        client = Client(source)
+        client.send((2, "held"), "evidence", from_uid="ann")
         ctl(source, "hold", "set", "case", "--all", "--reason", "court")
-        job = Client(source).post("/v1/messages:delete", {"from_uid": "ann", "erase": True}, expect=202).json["id"]
-        equal(wait_job(Client(source), f"/v1/jobs/{job}")["state"], "held")
+        job = client.post("/v1/messages:delete", {"from_uid": "ann", "erase": True}, expect=202).json["id"]
+        equal(wait_job(client, f"/v1/jobs/{job}")["state"], "held")
+        old = {"messages": [{"payload": "a", "from_uid": "ann", "timestamp": OLD}]}
+        path = "/v1/channels/2/new/messages:batch?dry_run=1"
+        wait_until(lambda: client.post(path, old, expect=200).json["ok_count"], PATIENCE, "the marks are void")
+
         export = ctl(source, "export", "--all").stdout
-        for _ in range(2):
-            equal(load(copy, export)[1], [])
-            equal(texts(copy, "held"), ["evidence"])
+        load(copy, "".join(line for line in export.splitlines(True) if '"payload"' not in line))
+        equal(load(copy, export)[1], [])
+        load(source, ctl(source, "export", "2/held").stdout, "--channel", "2/renamed")
+        equal((texts(copy, "held"), texts(source, "renamed")), (["evidence"], ["evidence"]))
+
+
+def test_the_erasure_of_a_trial_bars_no_history(daemon):
+    load(daemon, text_of([line_of("m-trial-1", "trial", timestamp=OLD)]))
+    erase(daemon, channel_prefix="m-trial-", forget_channels=True)
+    equal(load(daemon, text_of([line_of("m-trial-2", "real", timestamp=OLD)]))[0], {"stored": 1})
+    equal(load(daemon, text_of([line_of("m-trial-3", "was here", timestamp=OLD, recovered=True)]))[0]["erased"], 1)
+
+
+def test_an_old_export_brings_no_own_channel_back(_daemon):
+    ann = new_secret().replace("~", "-")
+    with Daemon() as source, Daemon() as copy:
+        client, channel = Client(source), (2, f"own:{ann}:1")
+        for sender in ann, "agent", "agent":
+            client.send(channel, from_uid=sender)
+        client.delete(path_of(channel) + "/messages/2", expect=200)
+        ctl(source, "retention", "limit", f"2/{channel[1]}", "--max-messages", "9", "--yes")
+        before = ctl(source, "export", "--all").stdout
+        proof = os.path.join(source.directory, "proof.json")
+        ctl(source, "erase", ann, "--own-prefix", f"own:{ann}:", "--file", proof, "--yes")
+        load(copy, ctl(source, "export", "--all").stdout)
+        for daemon in source, copy:
+            equal(load(daemon, before)[0]["erased"], 2)
+            equal(run(["grep", "-rlaF", ann, daemon.data_dir], may_fail=True)[1], "")
+
+
+def test_marks_cover_the_lines_that_follow(daemon):
+    with Daemon() as source:
+        erase(source, from_uid="m-gil")
+        Client(source).send((2, "m-first"))
+        marks = ctl(source, "export", "--all").stdout
+        check("whom you have erased" in ctl(source, "export", "--all", "--channel-prefix", "m-").stderr, "no notice")
+    lines = marks + text_of([line_of("m-merged", "old", from_uid="m-gil", timestamp=OLD)])
+    equal(load(daemon, lines)[0]["erased"], 1)
 
 
 def test_damaged_marks_are_refused(daemon):

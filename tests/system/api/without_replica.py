@@ -29,7 +29,7 @@ LEFT_OUT = {
     *("test_a_delete_that_finds_nothing_writes_nothing", "test_an_export_carries_every_stored_field"),
     *("test_damage_is_logged_without_a_name", "test_exports_are_audited"),
     "test_the_command_waits_for_a_backup_and_says_when_the_last_one_goes",
-    "test_marks_travel_with_an_export_and_have_no_name",
+    *("test_marks_travel_with_an_export_and_have_no_name", "test_an_old_export_brings_no_own_channel_back"),
     # They need more slots.
     *("test_parallel_erasures_all_begin", "test_requests_for_jobs_do_not_grow_with_each_reading"),
     "test_feed_is_checked",

@@ -75,7 +75,9 @@ def test_the_result_is_the_cluster_without_the_mistake():
         returned = {seq: one for seq, one in right.items() if saved[seq] == one and one[0] != "ann"}
         cluster += export_of(channel, real, 8)
         backup += export_of(channel, saved, 8)
-        wanted += export_of(channel, returned | real, 8)
+        for line in export_of(channel, returned | real, 8):
+            is_back = "message_seq" in line and line["message_seq"] not in real
+            wanted.append(line | {"recovered": True} if is_back else line)
 
     texts = {"cluster": cluster, "backup": backup, "delete_log": log, "mistake": mistake}
     code, out, err = merge(erased_users="ann\r\n", **{name: text_of(items) for name, items in texts.items()})
@@ -107,7 +109,7 @@ def test_the_settings_of_the_cluster_pass():
     ]
     backup = text_of([{"block": {"from_uid": "lifted"}}, MESSAGE])
     code, out, err = merge(cluster=text_of([*settings, HOLE]), backup=backup, delete_log=record, mistake=record)
-    equal((code, list(map(json.loads, out.splitlines()))), (0, [*settings, MESSAGE]), err)
+    equal((code, list(map(json.loads, out.splitlines()))), (0, [*settings, MESSAGE | {"recovered": True}]), err)
 
 
 def test_no_editor_hides_an_erased_user():

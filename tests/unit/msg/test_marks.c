@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "msg/jobs.h"
 #include "msg/marks.h"
 #include "unit.h"
 
@@ -43,7 +44,7 @@ static enum msg_erased verdict_of(struct rig *rig, struct msg_written message)
 
 static enum msg_erased verdict(struct rig *rig, const char *channel, const char *user, uint64_t time_ms)
 {
-    return verdict_of(rig, (struct msg_written){channel_of(channel), bytes_of_string(user), time_ms});
+    return verdict_of(rig, (struct msg_written){channel_of(channel), bytes_of_string(user), .time_ms = time_ms});
 }
 
 static struct marks all_marks(struct rig *rig)
@@ -105,13 +106,14 @@ static struct selection draw_selection(struct rng *rng)
     uint64_t kind = rng_below(rng, ret.from_uid.len > 0 ? 3 : 2);
     if (kind < 2)
         *(kind == 0 ? &ret.channel_id : &ret.channel_prefix) = bytes_of_string(ids[rng_below(rng, ARRAY_LEN(ids))]);
+    ret.case_id = bytes_of_string(rng_below(rng, 2) ? "case" : "");
     ret.channel_type = type_filter_of((int)rng_below(rng, 3) - 1);
     ret.since_ms = rng_below(rng, 2) * rng_below(rng, 20);
     ret.before_ms = rng_below(rng, 2) * rng_below(rng, 20);
     return ret;
 }
 
-/* The marks must cover exactly what the selections select, here and in a cluster that has imported them. */
+/* The marks must cover exactly what the selections of persons select, here and in a cluster that has imported them. */
 START_TEST(marks_equal_their_selections)
 {
     enum { ERASURES = 6 };
@@ -132,10 +134,12 @@ START_TEST(marks_equal_their_selections)
             const struct msg_written message = {
                 {(uint8_t)rng_below(&rng, 3), bytes_of_string(ids[rng_below(&rng, ARRAY_LEN(ids))])},
                 bytes_of_string(users[rng_below(&rng, ARRAY_LEN(users))]),
-                rng_between(&rng, 1, 21)};
+                rng_between(&rng, 1, 21),
+                .was_here = round % 2};
             bool is_selected = false;
             for (const struct selection *one = selections; one < selections + ERASURES; one++)
-                is_selected |= selection_has_channel(one, message.channel) && message.time_ms >= one->since_ms &&
+                is_selected |= (message.was_here || one->from_uid.len > 0 || one->case_id.len > 0) &&
+                               selection_has_channel(one, message.channel) && message.time_ms >= one->since_ms &&
                                (one->from_uid.len == 0 || bytes_is_equal(one->from_uid, message.from_uid)) &&
                                (one->before_ms == 0 || message.time_ms < one->before_ms) &&
                                message.time_ms <= began_ms[one - selections];
@@ -151,18 +155,51 @@ START_TEST(marks_equal_their_selections)
 }
 END_TEST
 
-START_TEST(many_periods_lose_no_time)
+START_TEST(many_periods_stay_apart)
 {
-    enum { PERIODS = 3 * MARK_TIMES_MAX };
+    enum { PERIODS = 30 };
     struct rig rig;
     open_rig(&rig);
     for (uint64_t i = 1; i <= PERIODS; i++)
         erase_at(&rig, (struct selection){bytes_of_string("ann"), 100 * i * i, .before_ms = 100 * i * i + 10}, NOW);
-    for (uint64_t i = 1; i <= PERIODS; i++)
+    for (uint64_t i = 1; i <= PERIODS; i++) {
         ck_assert_int_eq(verdict(&rig, "room", "ann", 100 * i * i + 9), MSG_ERASED_SENDER);
-    ck_assert_int_eq(verdict(&rig, "room", "ann", 100 * PERIODS * PERIODS - 1), MSG_NOT_ERASED);
+        ck_assert_int_eq(verdict(&rig, "room", "ann", 100 * i * i + 10), MSG_NOT_ERASED);
+    }
     rig_check(&rig, 0);
     rig_close(&rig);
+}
+END_TEST
+
+START_TEST(a_job_that_has_spared_messages_voids_only_its_own_marks)
+{
+    static const uint8_t steps[] = {DELETE_JOB_END, DELETE_JOB_END_HELD, DELETE_JOB_CANCEL};
+    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+        struct rig rig, copy;
+        struct marks voids;
+        uint64_t after = 0;
+        open_rig(&rig);
+        open_rig(&copy);
+        erase_at(&rig, of_users("ann"), EARLIER);
+        struct command begin = begin_of(&rig, of_users("ann"), NOW);
+        rig_run(&rig, 0, begin);
+        rig_run(&rig, 1, begin);
+        rig_run(&rig, 1, (struct command){COMMAND_DELETE_JOB, .delete_job = {steps[i], .job = begin.delete_job.job}});
+        rig_check(&rig, 1);
+
+        ck_assert_int_eq(msg_list_voids(rig.msg, 1, &after, &rig.arena, &voids), OK);
+        ck_assert_int_eq(add_marks(&rig, voids).err, OK);
+        ck_assert_int_eq(add_marks(&copy, all_marks(&rig)).err, OK);
+        for (struct rig *one = &rig; one != NULL; one = one == &rig ? &copy : NULL) {
+            ck_assert_int_eq(verdict(one, "room", "ann", NOW) != MSG_NOT_ERASED, steps[i] == DELETE_JOB_END);
+            ck_assert_int_eq(verdict(one, "room", "ann", EARLIER), MSG_ERASED_SENDER);
+        }
+        ck_assert_int_eq(msg_list_voids(rig.msg, 1, &after, &rig.arena, &voids), OK);
+        ck_assert_uint_eq(voids.count, 0);
+        rig_check(&rig, 0);
+        rig_close(&rig);
+        rig_close(&copy);
+    }
 }
 END_TEST
 
@@ -178,8 +215,8 @@ START_TEST(imported_marks_have_limits)
     ck_assert_int_eq(add_marks(&rig, (struct marks){keys, MARK_KEYS_MAX}).err, OK);
 
     /* The clock of the other cluster was ahead. */
-    const struct selection ann = of_users("ann");
-    ck_assert(add_marks(&rig, marks_of_erasure(&ann, 2 * NOW, MARK_KEYS_MAX, &rig.arena)).logged);
+    const struct row_delete_job ann = {.selection = of_users("ann"), .began_ms = (uint64_t)2 * NOW};
+    ck_assert(add_marks(&rig, marks_of_erasure(&ann, MARK_KEYS_MAX, &rig.arena)).logged);
     ck_assert_int_eq(verdict(&rig, "room", "ann", EARLIER), MSG_ERASED_SENDER);
     ck_assert_int_eq(verdict(&rig, "room", "ann", NOW + NOW / 2), MSG_NOT_ERASED);
     rig_close(&rig);
@@ -200,7 +237,7 @@ START_TEST(installs_bring_new_and_changed_marks)
         erase_at(&pair.leader, of_users("ann\nbob"), 9);
         rig_flush(&pair.leader);
         pair_transfer(&pair, 0, kinds[i], kinds[i] == MSG_INSTALL_DELTA ? base : WITHOUT_BASE, /* max_rows */ 1);
-        ck_assert_uint_eq(all_marks(&pair.follower).count, /* the key, Ann and Bob */ 3);
+        ck_assert_uint_eq(all_marks(&pair.follower).count, /* the key, two roots and three marks */ 6);
         pair_close(&pair);
     }
 }
@@ -287,7 +324,7 @@ START_TEST(the_largest_erasure_keeps_its_bound)
              (struct selection){selection_join_users(names, SELECTION_USERS_MAX, &rig.arena),
                                 .channel_prefix = bytes_of_string("tenant/")},
              NOW);
-    ck_assert_uint_ge(msg_work_peak(rig.msg, COMMAND_DELETE_JOB).rows_written, 2 * SELECTION_USERS_MAX);
+    ck_assert_uint_ge(msg_work_peak(rig.msg, COMMAND_DELETE_JOB).rows_written, 3 * SELECTION_USERS_MAX);
     ck_assert_int_eq(add_marks(&rig, all_marks(&rig)).err, OK);
     ck_assert_ok(msg_check_work(rig.msg, why));
     rig_close(&rig);
@@ -297,7 +334,8 @@ END_TEST
 Suite *suite_marks(void)
 {
     return UNIT_SUITE("marks", 300, a_mark_covers_what_its_user_wrote_before, an_erasure_without_names_leaves_no_mark,
-                      marks_equal_their_selections, many_periods_lose_no_time, imported_marks_have_limits,
+                      marks_equal_their_selections, many_periods_stay_apart,
+                      a_job_that_has_spared_messages_voids_only_its_own_marks, imported_marks_have_limits,
                       installs_bring_new_and_changed_marks, an_erasure_refuses_imports_that_have_not_seen_it,
                       the_hole_of_an_erased_message_leaves_a_held_one, the_largest_erasure_keeps_its_bound);
 }

@@ -546,7 +546,7 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
     } else if (kind == MSG_QUERY_MARKS) {
         SAME(marks.count);
         SAME(marks.items[0].id.high);
-        SAME(marks.items[0].times[1].end);
+        SAME(marks.items[0].times.end);
         SAME(marks.items[0].forms[3]);
     } else if (kind == MSG_QUERY_LAGS) {
         SAME(lags.count);
@@ -589,7 +589,7 @@ static struct msg_answer whole_answer(void)
         (struct consumers){&consumer, 1, 8, 9, .outside = {.has_schedule = true, .saved = {5, numbers, 2}}};
     answer.blocks = (struct msg_blocks){names, 1, true};
     answer.lags = (struct msg_lags){numbers, 2, 9};
-    static const struct mark mark = {{1, 2}, {{3, 4}, {6, 7}}, 2, {[3] = 8}};
+    static const struct mark mark = {{1, 2}, {3, 4}, {[3] = 8}};
     answer.marks = (struct marks){&mark, 1};
     answer.erased = bytes_of("\1\0\2", 3);
     answer.rules = (struct msg_rules){.rules.revision = 3, .messages = 4, .channels = 5, .ttl_sort_key = {6, true}};

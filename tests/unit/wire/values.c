@@ -270,9 +270,7 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         break;
     case COMMAND_MARKS: {
         struct mark *mark = arena_alloc(arena, sizeof(*mark));
-        *mark = (struct mark){{gen_number(rng), gen_number(rng)},
-                              {{1, 2}, {4, 4 + rng_below(rng, 1000)}},
-                              .times_count = (uint32_t)rng_below(rng, 3)};
+        *mark = (struct mark){{gen_number(rng), gen_number(rng)}, .times = {4, 4 + rng_below(rng, 1000)}};
         mark->forms[rng_below(rng, sizeof(mark->forms))] = (uint8_t)rng_below(rng, 3);
         ret->marks = (struct marks){mark, 1};
         break;
