@@ -139,12 +139,13 @@ START_TEST(every_kind_of_query_is_answered_by_the_leader)
         {.kind = MSG_QUERY_PREVIEW, /* beyond the end */
          .preview = {.channel = c, .form = MSG_DELETE_RANGES, .ranges = &(struct range){1, 900}, .ranges_count = 1}},
     };
+    uint64_t own = metrics_of(world, away).reads_forwarded_total; /* for its metrics, the node has read slot 0 */
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
         expect_same(world, leader, away, &queries[i], NODE_LINEARIZABLE);
         expect_same(world, leader, away, &queries[i], NODE_LEADER);
     }
-    ck_assert_uint_eq(metrics_of(world, away).reads_forwarded_total, 2 * ARRAY_LEN(queries));
-    ck_assert_uint_eq(metrics_of(world, leader).reads_for_others_total, 2 * ARRAY_LEN(queries));
+    ck_assert_uint_eq(metrics_of(world, away).reads_forwarded_total, own + 2 * ARRAY_LEN(queries));
+    ck_assert_uint_eq(metrics_of(world, leader).reads_for_others_total, own + 2 * ARRAY_LEN(queries));
     world_free(world);
 }
 END_TEST
@@ -396,10 +397,11 @@ START_TEST(a_read_for_another_node_waits_for_room_on_the_link)
     struct msg_query query = page_query();
     struct test_call call;
 
+    uint64_t before = metrics_of(world, leader).reads_for_others_total;
     world->is_clogged[leader][away] = true;
     ck_assert_int_eq(test_call_query(world, away, &call, 0, NODE_LINEARIZABLE, &query, 5000), OK);
     world_run(world, NODE_QUERY_PATIENCE_MS / 4);
-    ck_assert_uint_eq(metrics_of(world, leader).reads_for_others_total, 0);
+    ck_assert_uint_eq(metrics_of(world, leader).reads_for_others_total, before);
 
     world->is_clogged[leader][away] = false;
     test_wait(world, &call, NODE_QUERY_PATIENCE_MS / 4);
