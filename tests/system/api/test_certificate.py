@@ -180,7 +180,8 @@ def test_what_is_proven_stays_proven(_daemon):
             cluster.start([down], timeout=60)
 
 
-def test_the_certificate_of_a_delete_needs_only_its_slot(_daemon):
+def test_the_certificate_of_a_delete_needs_slot_0(_daemon):
+    """only slot 0 knows whether a backup or old data could bring the messages back"""
     with TemporaryCluster(*STEADY, "--cluster-replica-count", "1") as cluster:
         client = Client(cluster.nodes[0])
 
@@ -199,8 +200,7 @@ def test_the_certificate_of_a_delete_needs_only_its_slot(_daemon):
         wait_until(
             lambda: client.get(f"/v1/deletes/{delete}/certificate?wait=5s").status == 200, 180, "the delete is purged"
         )
-        before = client.get(f"/v1/deletes/{delete}/certificate", expect=200).json
         client, down = Client(cluster.node(holder(delete.split("-")[0]))), cluster.node(holder(0))
         down.stop(30)
-        after = client.get(f"/v1/deletes/{delete}/certificate", expect=200).json
-        equal((after["delete"], after["consumers"]), (before["delete"], None))
+        check("slot 0" in client.get(f"/v1/deletes/{delete}/certificate", expect=503).json["detail"], "no cause")
+        equal(client.get(f"/v1/deletes/{delete}", expect=200).json["backups"], None)
