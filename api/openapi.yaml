@@ -5596,6 +5596,9 @@ components:
             type: integer
             format: int64
             minimum: 0
+        place:
+          type: string
+          description: The `place` with which the schedule was started. With another one, `schedule_indexes` has no effect.
       required:
       - cluster_id
     BackupSchedule:
@@ -5609,6 +5612,9 @@ components:
           minimum: 1
           maximum: 36500
           description: For how many days the schedule keeps its backups.
+        place:
+          type: string
+          description: Any name for the place of the backups. The reply is 409 if the cluster has a schedule in another place.
       required:
       - cluster_id
       - kept_days

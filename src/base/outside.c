@@ -17,7 +17,7 @@ void outside_fields(struct codec *codec, struct outside *outside)
 {
     codec_bool(codec, &outside->has_schedule);
     codec_u32(codec, &outside->kept_days, OUTSIDE_KEPT_DAYS_MAX);
-    CODEC_NUMBERS(codec, &outside->changed_ms);
+    CODEC_NUMBERS(codec, &outside->place, &outside->changed_ms);
     coverage_fields(codec, &outside->saved);
     codec_bool(codec, &outside->has_old_data);
 }
@@ -27,6 +27,7 @@ void outside_change_fields(struct codec *codec, struct outside_change *change)
     CODEC_ENUM(codec, change->step, OUTSIDE_STEPS);
     codec_u32(codec, &change->kept_days, OUTSIDE_KEPT_DAYS_MAX);
     coverage_fields(codec, &change->saved);
+    CODEC_NUMBERS(codec, &change->place);
 }
 
 /* The log indexes of another cluster mean nothing in this one. */
@@ -49,13 +50,16 @@ void outside_apply(struct outside *outside, const struct outside_change *change,
 {
     switch (change->step) {
     case OUTSIDE_START_SCHEDULE:
-        if (!outside->has_schedule)
+        if (!outside->has_schedule) {
+            outside->has_schedule = true;
+            outside->place = change->place;
             outside->changed_ms = time_ms;
-        outside->has_schedule = true;
-        outside->kept_days = change->kept_days;
+        }
+        if (outside->place == change->place)
+            outside->kept_days = change->kept_days;
         break;
     case OUTSIDE_SAVED:
-        if (outside->has_schedule) {
+        if (outside->has_schedule && outside->place == change->place) {
             outside->saved = add_backup(&outside->saved, change->saved, arena);
             outside->changed_ms = time_ms;
         }

@@ -19,6 +19,7 @@ struct saved_slots {
 /* All zero: there are no such copies. That is the only state below feature level 2. */
 struct outside {
     bool has_schedule;
+    uint64_t place;      /* a hash of the name of the place where the schedule keeps its backups */
     uint32_t kept_days;  /* for how long the schedule keeps its backups */
     uint64_t changed_ms; /* when the schedule last saved a backup, or else began. Only shown; it decides nothing */
     struct saved_slots saved;
@@ -26,8 +27,8 @@ struct outside {
 };
 
 enum outside_step {
-    OUTSIDE_START_SCHEDULE, /* if there is a schedule, only sets its kept_days */
-    OUTSIDE_SAVED,          /* the schedule has saved a backup. Does nothing if there is no schedule */
+    OUTSIDE_START_SCHEDULE, /* if there is a schedule in this place, only sets its kept_days */
+    OUTSIDE_SAVED,          /* the schedule has saved a backup. Does nothing without a schedule in this place */
     OUTSIDE_END_SCHEDULE,
     OUTSIDE_OLD_DATA_ERASED,
     OUTSIDE_STEPS
@@ -37,6 +38,7 @@ struct outside_change {
     enum outside_step step;
     uint32_t kept_days;       /* START_SCHEDULE */
     struct saved_slots saved; /* SAVED */
+    uint64_t place;           /* both. A backup elsewhere must not count: a restore from the schedule's would lack it */
 };
 
 void outside_fields(struct codec *codec, struct outside *outside);

@@ -105,6 +105,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("manifest", 0, TEXT, &flags->manifest, "FILE", "also write a small description of the backup to this file, for --base"),
         FLAG("base", 0, TEXT, &flags->base, "FILE", "write a differential backup, with the changes after this full backup; its manifest is enough"),
         FLAG("schedule", 0, SWITCH, &flags->is_of_schedule, NULL, "the backup is one of the schedule, so the deletes that it knows of may get certificates"),
+        FLAG("place", 0, TEXT, &flags->place, "NAME", "any name for the place of the schedule's backups; those in other places release no certificate"),
         FLAG("from-uid", 0, TEXT, &flags->from_uid, "UID", "only messages of this user"),
         FLAG("client-msg-no", 0, TEXT, &flags->client_msg_no, "NO", "idempotency key: a message with the same NO and sender is stored once within dedup.window"),
         FLAG("expected-last-seq", 0, NUMBER, &flags->expected_last_seq, "SEQ", "store only if SEQ is the channel's last seq", .is_given = &flags->has_expected_last_seq),

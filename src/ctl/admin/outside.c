@@ -5,7 +5,7 @@
 #include "ctl/common/show.h"
 #include "text/number.h"
 
-/* Posts the id of the cluster to `path`, and kept_days unless it is 0. */
+/* Posts the id of the cluster to `path`, --place, and kept_days unless it is 0. */
 static int tell_cluster(struct ctl *ctl, const char *path, uint64_t kept_days)
 {
     json_t *cluster = NULL;
@@ -14,7 +14,9 @@ static int tell_cluster(struct ctl *ctl, const char *path, uint64_t kept_days)
         return code;
 
     struct buf body = BUF_INIT;
+    const char *place = ctl->flags.place;
     jtree_append_take(&body, JTREE_OBJECT({"cluster_id", jtree_text(jtree_get_text(cluster, "cluster_id", ""))},
+                                          {"place", place != NULL ? jtree_text(place) : NULL},
                                           {"kept_days", kept_days != 0 ? jtree_u64(kept_days) : NULL}));
     const struct client_request request = {.method = CLIENT_POST,
                                            .path = path,

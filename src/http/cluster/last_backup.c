@@ -100,6 +100,8 @@ void backup_confirm_run(struct request *req)
         err = json_fields_number(body, "ended_at", 1, INT64_MAX, &backup->ended_ms, /* ret_has */ NULL, &why);
     if (err == OK)
         err = outside_check_cluster_id(req, body, &why);
+    if (err == OK)
+        err = outside_parse_place(body, &change.place, &why);
 
     const struct jvalue *indexes = json_fields_find(body, "schedule_indexes");
     if (err == OK && indexes != NULL)

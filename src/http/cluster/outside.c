@@ -3,6 +3,7 @@
  * erased. last_backup.c records the backups themselves. */
 #include "http/cluster/outside.h"
 
+#include "base/hash.h"
 #include "http/cluster/handlers.h"
 #include "http/request/confirmations.h"
 #include "http/request/reply.h"
@@ -29,6 +30,14 @@ enum err outside_check_cluster_id(struct request *req, const struct jvalue *body
     if (!bytes_is_equal(identity, bytes_of_string(cluster->identity)))
         return why_set(why, ERR_CONFLICT, "'cluster_id' must be the id of this cluster, %s", cluster->identity);
     return OK;
+}
+
+enum err outside_parse_place(const struct jvalue *body, uint64_t *ret, struct why *why)
+{
+    struct bytes name = BYTES_NONE;
+    enum err err = json_fields_name(body, "place", &name, why);
+    *ret = name.len > 0 ? hash64_of(name, /* key */ 0) : 0;
+    return err;
 }
 
 void outside_send(struct request *req, const struct outside_change *change, request_handler *next)
@@ -69,9 +78,15 @@ static void send_if_needed(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    if (request_answer(req, &req->call, /* query */ 0, &answer, &why) != OK)
-        reply_problem(req, why.err, &why);
-    else if (changes_something(change, &answer.consumers.outside))
+    const struct outside *outside = &answer.consumers.outside;
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
+    if (err == OK && change->step == OUTSIDE_START_SCHEDULE && outside->has_schedule && outside->place != change->place)
+        err = why_set(&why, ERR_CONFLICT,
+                      "certificates wait for the backups in another place: to move the schedule, end it first");
+
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else if (changes_something(change, outside))
         outside_send(req, change, on_changed);
     else
         reply_send(req, 204, MEDIA_NONE);
@@ -81,13 +96,15 @@ static void run_step(struct request *req, enum outside_step step)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
-    uint64_t kept_days = 0;
+    uint64_t kept_days = 0, place = 0;
 
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_number(body, "kept_days", 1, OUTSIDE_KEPT_DAYS_MAX, &kept_days, /* ret_has */ NULL, &why);
     if (err == OK && step == OUTSIDE_START_SCHEDULE && kept_days == 0)
         err = why_set(&why, ERR_BAD_PARAMETER, "'kept_days' is needed: for how long the schedule keeps its backups");
+    if (err == OK)
+        err = outside_parse_place(body, &place, &why);
     if (err == OK)
         err = outside_check_cluster_id(req, body, &why);
     if (err != OK) {
@@ -96,7 +113,7 @@ static void run_step(struct request *req, enum outside_step step)
     }
 
     struct outside_change *change = req->state = arena_alloc(&req->arena, sizeof(*change));
-    *change = (struct outside_change){.step = step, .kept_days = (uint32_t)kept_days};
+    *change = (struct outside_change){.step = step, .kept_days = (uint32_t)kept_days, .place = place};
     confirmations_read_consumers(req, send_if_needed);
 }
 

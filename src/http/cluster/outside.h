@@ -14,4 +14,7 @@ MUST_USE enum err outside_check_cluster_id(struct request *req, const struct jva
  * level has no such record. */
 void outside_send(struct request *req, const struct outside_change *change, request_handler *next);
 
+/* Reads the member `place`, which may be absent, as struct outside has it. Errors: ERR_BAD_PARAMETER */
+MUST_USE enum err outside_parse_place(const struct jvalue *body, uint64_t *ret, struct why *why);
+
 #endif

@@ -357,6 +357,38 @@ def overtaken(site):
     check(not site.is_saved(erasure), "a backup that is gone has released the erasure")
 
 
+def test_another_place_releases_nothing():
+    """a restore from the schedule's place would show the message"""
+    with new_site(is_remote=False) as site:
+        site.send("first")
+        site.save()
+        erasure, extra = site.erase(1), site.folder / "extra"
+        extra.mkdir()
+        site.environment["BACKUP_PLACE"] = str(extra)
+        check("end-schedule" in site.run("save"), "the first run in another place says nothing")
+        site.save()
+        check(list(extra.glob("*.diff")) and not site.is_saved(erasure), "a copy elsewhere has released the erasure")
+
+        site.environment["BACKUP_PLACE"] = str(extra / ".." / "place")
+        site.save("--if-due")
+        check(site.is_saved(erasure), "another spelling of the folder does not count")
+
+
+def test_slow_run_of_another_machine():
+    """its differential backup is older than the one that has released the erasure, so fetch must not prefer it"""
+    with new_site(is_remote=True) as site:
+        for text in ("first", "stays"):
+            site.send(text)
+        site.save()
+        with site.at(0, 4).paused("*--base*", "--if-due"):
+            erasure = site.erase(1)
+            site.environment["XDG_STATE_HOME"] = str(site.folder / "other machine")
+            site.save("--if-due")
+            check(site.is_saved(erasure), "no backup was made for the erasure")
+        site.fetch()
+        equal(site.restored(), ["stays"])
+
+
 def test_saves_for_erasures():
     with new_site(is_remote=False) as site:
         saves_for_erasures(site)

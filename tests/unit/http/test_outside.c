@@ -149,6 +149,10 @@ START_TEST(a_slow_backup_takes_nothing_back)
     outside_apply(&outside, &(struct outside_change){OUTSIDE_START_SCHEDULE, .kept_days = 7}, 2, &arena);
     ck_assert_uint_eq(outside_saved_index(&outside, CLUSTER, 0), 0);
 
+    outside_apply(&outside, &(struct outside_change){OUTSIDE_START_SCHEDULE, .kept_days = 9, .place = 1}, 2, &arena);
+    outside_apply(&outside, &(struct outside_change){OUTSIDE_SAVED, .saved = newer.saved, .place = 1}, 2, &arena);
+    ck_assert(outside.kept_days == 7 && outside_saved_index(&outside, CLUSTER, 0) == 0); /* that was another place */
+
     outside_apply(&outside, &newer, 3, &arena);
     outside_apply(&outside, &slow, 4, &arena);
     ck_assert(outside_saved_index(&outside, CLUSTER, 0) == 9 && outside_saved_index(&outside, CLUSTER, 1) == 8);
