@@ -374,6 +374,16 @@ def test_another_place_releases_nothing():
         check(site.is_saved(erasure), "another spelling of the folder does not count")
 
 
+def test_nodes_without_schedules_are_saved():
+    """version 0.1.0 reports the feature level 1, or 0 on a single node"""
+    with new_site(is_remote=False) as site:
+        for level in (0, 1):
+            lower = f"""real "$@" && sed -i 's/"feature_level":2/"feature_level":{level}/g' "$TMPDIR"/*/reply"""
+            with site.broken("curl", "*/v1/cluster*", lower), site.broken("lethectl", "*schedule*", "exit 1"):
+                site.save()
+        equal((len(site.names(".full")), len(site.names(".diff"))), (1, 1))
+
+
 def test_slow_run_of_another_machine():
     """its differential backup is older than the one that has released the erasure, so fetch must not prefer it"""
     with new_site(is_remote=True) as site:
