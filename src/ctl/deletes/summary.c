@@ -153,7 +153,7 @@ static void append_own_channels(const struct certificate *certificate, struct by
         buf_append_string(out, ", whose id begins with ");
         client_append_printable(own_prefix, out);
     }
-    buf_printf(out, ": their names, and all that anyone wrote there (%s)",
+    buf_printf(out, ": all that anyone had written there (%s), and the names of those that this left empty",
                client_plural(certificate_sum(certificate).messages, "message").text);
 }
 
