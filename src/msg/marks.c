@@ -158,7 +158,8 @@ static bool test_mark(void *arg, const struct row_mark *row)
         return true;
 
     bool is_void = false;
-    search->err = marks_are_void(search->reader, mark->id.low, &is_void);
+    if (mark->id.low != search->reader->heeded_tag)
+        search->err = marks_are_void(search->reader, mark->id.low, &is_void);
     search->is_covered = search->err == OK && !is_void;
     return search->err == OK && is_void;
 }

@@ -26,6 +26,7 @@ struct marks_reader {
     uint64_t keys[MARK_KEYS_MAX];          /* the cluster's own, and those of imported marks */
     uint32_t keys_count;                   /* 0: there are no marks */
     uint64_t after_index;                  /* marks that were last written up to this log index cover nothing */
+    uint64_t heeded_tag;                   /* marks_cover counts the marks with this tag even if void; 0: none */
     struct map *roots;                     /* owned; a cache: key and user -> struct mark, in `arena` */
     struct arena arena;                    /* owned */
 };

@@ -123,14 +123,10 @@ static bool has_all_names(const struct selection *selection)
     return (selection->withheld & ~(selection->from_uid.len > 0 ? SELECTION_FROM_UID : 0)) == 0;
 }
 
-/* Void marks, and those that cannot be read, count as none. That leaves more messages out, and never fewer. */
 static bool has_marks(const struct merge_filter *filter, const struct row_delete_job *job)
 {
-    bool is_void = true;
     return job->has_marks && job->selection.since_ms <= job->began_ms &&
-           map_find(filter->options.later->marked_jobs, job->job) != NULL &&
-           marks_are_void(&filter->marks, mark_tag_of(job_id_hash(job->job), job->began_ms), &is_void) == OK &&
-           !is_void;
+           map_find(filter->options.later->marked_jobs, job->job) != NULL;
 }
 
 static bool lists_channel(const struct row_delete_job *job, uint64_t number)
@@ -175,6 +171,26 @@ static enum err judge_by_marks(struct merge_filter *filter, const struct store_r
     return err == OK ? OK : why_set(why, ERR_DISK_FAILED, "cannot read the marks of erasures: %s", err_sentence(err));
 }
 
+/* A hold in any slot voids the marks of a job, for the sake of the messages that it has kept. They still tell which of
+ * the deleted messages the job has selected. */
+static enum err judge_by_void_marks(struct merge_filter *filter, const struct row_delete_job *job,
+                                    const struct store_row *row, uint64_t time_ms, enum verdict *verdict,
+                                    struct why *why)
+{
+    uint64_t tag = mark_tag_of(job_id_hash(job->job), job->began_ms);
+    bool is_void = false;
+    enum err err = marks_are_void(&filter->marks, tag, &is_void);
+    if (err != OK)
+        return why_set(why, ERR_DISK_FAILED, "cannot read the marks of erasures: %s", err_sentence(err));
+    if (!is_void)
+        return OK;
+
+    filter->marks.heeded_tag = tag;
+    err = judge_by_marks(filter, row, time_ms, verdict, why);
+    filter->marks.heeded_tag = 0;
+    return err;
+}
+
 /* Rule 4. */
 static enum err judge_by_jobs(struct merge_filter *filter, const struct listed_channel *channel,
                               const struct store_row *row, enum verdict *ret, struct why *why)
@@ -185,12 +201,16 @@ static enum err judge_by_jobs(struct merge_filter *filter, const struct listed_c
         if (!meets_known_conditions(job, row))
             continue;
 
-        if (has_all_names(&job->selection))
+        if (has_all_names(&job->selection)) {
             *ret = VERDICT_ERASED;
-        else if (has_marks(filter, &job->row))
+        } else if (has_marks(filter, &job->row)) {
             time_ms = time_ms > job->row.began_ms ? 0 : time_ms; /* marks end at began_ms, but a clock can be ahead */
-        else if (*ret == VERDICT_KEEP && !has_spared(filter, &job->row, channel, row->message.body.from_uid))
+            enum err err = judge_by_void_marks(filter, &job->row, row, time_ms, ret, why);
+            if (err != OK)
+                return err;
+        } else if (*ret == VERDICT_KEEP && !has_spared(filter, &job->row, channel, row->message.body.from_uid)) {
             *ret = VERDICT_MAYBE_ERASED;
+        }
     }
     return *ret == VERDICT_ERASED ? OK : judge_by_marks(filter, row, time_ms, ret, why);
 }

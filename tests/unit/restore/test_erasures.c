@@ -543,6 +543,18 @@ START_TEST(an_erasure_without_marks_spares_those_who_are_known_to_be_others)
 }
 END_TEST
 
+START_TEST(void_marks_still_tell_whose_deleted_messages_a_job_has_selected)
+{
+    struct run *run = after_a_mistake(/* has_marks */ true);
+    erase_user(run, ANN);
+    const struct command_delete_job *job = &run->jobs[0].begin;
+    const struct mark tag = {.id = {.high = MARK_VOID, .low = mark_tag_of(job_id_hash(job->job), job->began_ms)}};
+    (void)past_apply(run->past, 0, (struct command){COMMAND_MARKS, .marks = {&tag, 1}});
+    (void)take_later(run, &run->backups[0]);
+    expect_and_free(run, "1", (struct msg_left_out){.erased = 1}, false);
+}
+END_TEST
+
 START_TEST(a_job_that_began_after_slot_0_was_read_has_no_marks_yet)
 {
     struct run *run = after_a_mistake(/* has_marks */ true);
@@ -662,6 +674,7 @@ Suite *suite_erasures(void)
     return UNIT_SUITE(
         "erasures", 120, older_backups_lack_the_later_erasures_and_nothing_else,
         an_erasure_without_marks_spares_those_who_are_known_to_be_others,
+        void_marks_still_tell_whose_deleted_messages_a_job_has_selected,
         a_job_that_began_after_slot_0_was_read_has_no_marks_yet, an_erasure_covers_a_message_whose_clock_was_ahead,
         after_a_gap_only_what_the_newest_backup_has_is_restored,
         a_slot_is_left_out_if_its_newest_later_backup_is_damaged,
