@@ -115,10 +115,11 @@ pages_name_installed_files() {
     echo "$paths" | grep -qx /opt/lethe/share/lethe/ops/backup
 }
 
-# The PATH of cron has neither /usr/local/bin nor the bin of another prefix. No server listens, so the backup fails.
+# The PATH of cron has neither /usr/local/bin nor the bin of another prefix. lethectl refuses the empty backup.
 backup_finds_lethectl() {
-    env -i PATH=/usr/bin:/bin BACKUP_PLACE="$temp" "$root/opt/lethe/share/lethe/ops/backup" save \
-        --server 127.0.0.1:1 --timeout 1s 2>&1 | tee /dev/stderr | grep -q '^lethectl: '
+    mkdir "$temp/place" && : >"$temp/place/00000001-20300101T000000Z-a.manifest" &&
+        env -i PATH=/usr/bin:/bin BACKUP_PLACE="$temp/place" "$root/opt/lethe/share/lethe/ops/backup" fetch \
+            "$temp/fetched" 2>&1 | tee /dev/stderr | grep -q '^lethectl: '
 }
 
 # lintian refuses a script whose interpreter the package does not name.
