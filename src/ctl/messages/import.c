@@ -141,6 +141,8 @@ static int run_import(struct import *import)
     map_free(import->blocked_users, NULL);
     free_settings(&import->cluster_settings);
     free_settings(&import->marks);
+    json_decref(import->expiry.rules);
+    json_decref(import->expiry.holds);
     free(import->strays.lines);
     buf_done(&import->text);
     return code;

@@ -57,6 +57,11 @@ struct waiting_line {
     char text[]; /* the JSON object, without its closing brace */
 };
 
+/* The limits by which messages expire as they arrive. UINT64_MAX: none. */
+struct import_limits {
+    uint64_t age_ms, messages, bytes;
+};
+
 /* A channel of the input. */
 struct import_target {
     struct ctl_channel channel;
@@ -74,6 +79,11 @@ struct import_target {
     uint64_t stray_line;
     uint64_t stray_max_ms;    /* the latest time that such a line can have in this channel; 0: not known yet */
     bool is_stopped_by_stray; /* the lines after stray_line could not wait longer; no more are sent */
+    struct {
+        struct import_limits limits, override; /* those in force; those of the input, if has_override */
+        bool has_override, is_confirmed, is_held;
+        uint64_t message_count, payload_bytes; /* of its lines so far */
+    } expiry;
 
     /* Used only by the worker's thread: */
     uint64_t failed_line;     /* the failed line that has stopped the channel; 0: none */
@@ -174,6 +184,11 @@ struct import {
         uint64_t *lines; /* owned; the failed lines whose channel is unknown */
         uint32_t count, capacity;
     } strays;
+    struct {
+        json_t *rules, *holds; /* owned, or NULL: the reply with the cluster's rules; the holds of the input */
+        uint64_t asked_count;  /* the channels whose limits were fetched */
+        bool has_told_of_limits, has_told_of_ttl;
+    } expiry;
     uint64_t last_sent_line_without_seq; /* a line counts as sent once it is in a batch */
     /* Consecutive lines that were not sent because line unsent_stray_line has failed, and that are not reported
      * yet. If start is 0, there are none. */
@@ -244,6 +259,14 @@ void import_settle_new(struct import_worker *worker, struct import_item *item, b
 void import_predict(struct import_worker *worker, struct import_item *item);
 /* In a dry run, notes that an erased line would use up its seq. Returns false as import_fetch_server_end does. */
 bool import_predict_erased(struct import_worker *worker, struct import_item *item);
+
+/* ---- import_expiry.c ----------------------------------------------------------------------- */
+
+/* Takes note of a line with a legal hold (target is NULL), or with limits that override the rules. */
+void import_note_protection(struct import *import, struct import_target *target, const json_t *line);
+/* Call it before a line is sent. Tells the user of the first one that would expire at once, and asks on a terminal.
+ * Returns false if that has stopped the import. */
+bool import_check_expiry(struct import *import, const struct jvalue *line, const struct import_item *item);
 
 /* ---- import_worker.c ----------------------------------------------------------------------- */
 

@@ -412,6 +412,8 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
     }
 
     set_import_position(import, line, &item);
+    if (!import_check_expiry(import, line, &item))
+        return false;
 
     /* A stray line does no harm to a line with a seq, which the server recognizes by that seq, or in a dry run. */
     if (!import_has_seq(&item) && !import_is_dry_run(import))
@@ -475,7 +477,7 @@ static void defer_setting(struct import *import, struct deferred_settings *list,
 /* Applies a setting that protects messages at once, so that they do not expire as they arrive: a legal hold, or the
  * limits of a channel that overrides rules. target is that channel, or NULL. If it fails, stops the import and returns
  * false. */
-static bool apply_protection(struct import *import, struct bytes text, const struct import_target *target)
+static bool apply_protection(struct import *import, struct bytes text, struct import_target *target)
 {
     json_t *json = NULL;
     struct ctl_setting setting = {.client = import->ctl->client,
@@ -492,6 +494,7 @@ static bool apply_protection(struct import *import, struct bytes text, const str
     }
 
     if (code == CTL_OK) {
+        import_note_protection(import, target, json);
         import_count_outcome(import, import->line, setting.already_exists ? DUPLICATE : HOLE_OR_SETTING_STORED);
     } else {
         import_fail_lines(import, /* first */ import->line, /* last */ import->line, code,
