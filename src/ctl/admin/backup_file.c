@@ -3,6 +3,7 @@
  * creates, prints, writes and reads the manifests that describe backups. */
 #include "ctl/admin/backup_file.h"
 
+#include "client/progress.h"
 #include "ctl/common/show.h"
 #include "msg/backup.h"
 #include "sys/file.h"
@@ -109,7 +110,7 @@ static enum err check_frame(struct backup_reader *reader, const struct backup_fr
 
 /* Reads a whole backup from path, or from standard input for "-", and sets *ret to its manifest. Without
  * checks_rows, it checks only the order and the checksums of the frames. */
-static int read_backup(const char *path, bool checks_rows, json_t **ret)
+static int read_backup(const char *path, bool checks_rows, bool shows_progress, json_t **ret)
 {
     /* Standard input is duplicated, so that the close at the end needs no special case. */
     int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
@@ -123,8 +124,11 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
     struct why why = {0};
     json_t *indexes = json_array();
     enum err err = OK;
+    struct client_progress progress;
+    client_progress_start(&progress, "backup", "bytes", /* total */ 0, /* is_quiet */ !shows_progress);
 
     while (err == OK) {
+        client_progress_set(&progress, state->bytes);
         err = backup_read(reader, fd, &frame, &why);
         if (err != OK || frame.kind == BACKUP_NO_FRAME) /* an error, or the end of the file */
             break;
@@ -134,6 +138,7 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
         if (frame.kind == BACKUP_END) /* a slot is complete: keep its log index for the manifest */
             json_array_append_new(indexes, jtree_u64(state->head.index));
     }
+    client_line_end(&progress.line);
     if (err == OK)
         *ret = manifest_new(state, indexes);
 
@@ -167,7 +172,7 @@ int manifest_read(const char *path, json_t **ret)
 
     int code = CTL_OK;
     if (!is_json)
-        code = read_backup(path, /* checks_rows */ false, ret);
+        code = read_backup(path, /* checks_rows */ false, /* shows_progress */ false, ret);
     else if (jtree_parse(buf_bytes(&text), ret, /* why */ NULL) != OK || !is_valid_manifest(*ret))
         code = ctl_fail(CTL_REFUSED, "'%s' is not the manifest of a backup", path);
     buf_done(&text);
@@ -185,7 +190,8 @@ int manifest_read_full(const char *path, json_t **ret)
 int ctl_run_backup_verify(struct ctl *ctl)
 {
     json_t *manifest = NULL;
-    int code = read_backup(ctl->words[0], /* checks_rows */ true, &manifest);
+    bool shows_progress = !ctl->flags.is_quiet && isatty(STDERR_FILENO) == 1;
+    int code = read_backup(ctl->words[0], /* checks_rows */ true, shows_progress, &manifest);
     if (code == CTL_OK)
         code = manifest_show(ctl, manifest);
     json_decref(manifest);
