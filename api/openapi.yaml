@@ -5699,6 +5699,8 @@ components:
             Only with `erase`: how many messages matched the selector when this request arrived, held ones included.
             null if they could not be
             counted within a second; `POST /v1/messages:count` has no such limit.
+        unmatched_from_uids:
+          $ref: '#/components/schemas/UnmatchedUsers'
       required:
       - id
     JobSummary:
@@ -6826,7 +6828,9 @@ components:
           type: array
           items:
             type: string
-          description: only messages of these 1 to 1,000 users, whose names have at most 64 KiB together
+          description: >-
+            Only messages of these 1 to 1,000 users, whose names have at most 64 KiB together. A name with an invisible
+            character, or with a space or a quotation mark at an end, is refused unless it matches a message.
         channel_type:
           type: integer
           minimum: 0
@@ -6949,6 +6953,8 @@ components:
           type: integer
           format: int64
           description: 'for a dry run with `forget_channels`: the empty channels that a legal hold keeps'
+        unmatched_from_uids:
+          $ref: '#/components/schemas/UnmatchedUsers'
         blocked:
           type: boolean
           description: whether new messages of the user are refused; only if the selector names one user, and the token is not limited
@@ -7034,6 +7040,18 @@ components:
           channel_count:
             type: integer
             format: int64
+          unmatched_from_uids:
+            $ref: '#/components/schemas/UnmatchedUsers'
+    UnmatchedUsers:
+      type:
+      - array
+      - 'null'
+      items:
+        type: string
+      description: >-
+        Only with `from_uids` or `own_prefix`: the names that match no message, perhaps because they are misspelt. For a
+        job, that is as of its beginning, also in a `repeated` request, and its certificate says it too. null if the
+        search for a job failed or took over five seconds, or if the job is repeated and has no record of it.
     WukongError:
       type: object
       required:

@@ -218,11 +218,17 @@ def check_total(document, slots):
 # Step 6: check the names
 
 
-def read_users(path):
-    lines = pathlib.Path(path).read_bytes().decode().removesuffix("\n").split("\n")
-    users = [line.removeprefix("\ufeff").removesuffix("\r") for line in lines]
-    if not all(matches(user, "[^\0-\x1f]+") and user == user.strip(" ") for user in users):
-        raise ValueError(f"a line of {path} is empty, has a control character, or begins or ends with a space")
+def read_users(path: str) -> dict[str, int]:
+    """Returns the first line of each user."""
+    users: dict[str, int] = {}
+    for number, line in enumerate(pathlib.Path(path).read_text(encoding="utf-8").split("\n"), 1):
+        user = line.removeprefix("\ufeff")
+        if user.strip(" \t"):
+            if not matches(user, "[^\0-\x1f]+") or user != user.strip(" "):
+                raise ValueError(f"line {number} of {path} has a control character, or begins or ends with a space")
+            users.setdefault(user, number)
+    if not users:
+        raise ValueError(f"{path} names no user")
     return users
 
 
@@ -236,8 +242,7 @@ def fixed_time(text):
 
 def read_names(arguments):
     """Returns the lines for the names on the command line, in the order in which they are hashed."""
-    users = [arguments.from_uid] if arguments.from_uids is None else read_users(arguments.from_uids)
-    names = [("from_uid", user) for user in sorted(set(users))]
+    names = [("from_uid", user) for user in sorted(arguments.users)]
     names += [("channel_id", arguments.channel_id), ("channel_prefix", arguments.channel_prefix)]
     if not all(name is None or matches(name, ".+") for _, name in [*names, ("", arguments.own_prefix)]):
         raise ValueError("a name is empty, or has a line end")
@@ -361,14 +366,32 @@ def check(arguments, names):
     cluster = subject_of(documents[0])["cluster"]
     rows = read_keys(keys.decode(errors="replace"), cluster)
     replicas = max(check_keys(document, slots, rows) for document, slots in zip(documents, all_slots))
+    print_unmatched(documents, arguments.users)
     print_valid(documents, names, f"at least {replicas // 2 + 1} of the {replicas} replicas of cluster {cluster}")
+
+
+def unmatched_places(document: dict[str, Any]) -> Optional[list[int]]:
+    places = document["job"].get("unmatched_users") if "total" in document else None
+    return [place for place in places if type(place) is int and 1 <= place <= 1000] if type(places) is list else None
+
+
+def print_unmatched(documents: list[dict[str, Any]], users: dict[str, Optional[int]]) -> None:
+    places = unmatched_places(documents[0]) or []
+    if all(document.get("total", {}).get("message_count") == 0 for document in documents):
+        print("NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.")
+    elif places and not users:
+        print(f"NOTHING MATCHED: the erasure found no message for {len(places)} of its names. Give them to see which.")
+    for place, user in enumerate(sorted(users), 1):
+        if place in places:
+            line = f"line {users[user]}: " if users[user] else ""
+            print(f"NOTHING MATCHED: {line}found no message of {json.dumps(user)}. Names must match exactly.")
 
 
 def print_valid(documents, names, signers):
     first = documents[0]
-    if all(document.get("total", {}).get("message_count") == 0 for document in documents):
-        print("NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.")
     print(f"VALID: {signers} have signed what follows.")
+    if sum(name.startswith("from_uid=") for name in names) > 1 and unmatched_places(first) is None:
+        print("It is not known whether each of the names has matched a message. A misspelt one erases nothing.")
     if first.get("job", {}).get("since") or first.get("job", {}).get("before"):
         print("The job has deleted only the messages of a limited time: see 'since' and 'before'.")
     if names:
@@ -411,6 +434,8 @@ def main():
 
     sys.stdout.reconfigure(errors="backslashreplace")
     try:
+        one_user = {} if arguments.from_uid is None else {arguments.from_uid: None}
+        arguments.users = one_user if arguments.from_uids is None else read_users(arguments.from_uids)
         check(arguments, read_names(arguments))
     except (Forged, OtherNames, Unchecked) as verdict:
         print(f"{verdict.heading}: {verdict}.")

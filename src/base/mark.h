@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A *mark* is what an erasure leaves for good, so that no import or restore brings its messages back. It has no name,
+/* A *mark* is what an erasure leaves behind, so that no import or restore brings its messages back. It has no name,
  * only a keyed hash of a user and of a condition on channels. msg/marks.h makes and searches marks. Thread: any. */
 #ifndef BASE_MARK_H
 #define BASE_MARK_H

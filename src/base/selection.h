@@ -11,6 +11,7 @@ enum {
     SELECTION_USERS_MAX_BYTES = 64 * 1024, /* total length of the users' names */
     SELECTION_HASH_DIGITS = 64,
     SELECTION_CASE_DIGITS = 32,
+    SELECTION_UNMATCHED_MAX_BYTES = SELECTION_USERS_MAX / 8,
     SELECTION_SEPARATOR = '\n' /* separates names in from_uid; a name cannot contain a control character */
 };
 
@@ -64,6 +65,9 @@ struct selection {
     /* A *case* erases a person with two jobs: one for the user's messages, and one for all messages in the user's own
      * channels. Both have the same case_id, a salted hash of their request. It needs feature level 2. */
     struct bytes case_id;
+    /* For a job: a bit for each name that had no selected message just before it began (user_list.h). Empty: that is
+     * not known. It needs feature level 2. */
+    struct bytes unmatched_users;
 };
 
 /* Returns the table of the selection's members (fields.h). Their order is part of the stored format. */
@@ -82,6 +86,7 @@ static inline struct fields selection_fields(const struct selection *selection)
         {"foreign_consumers", FIELD_BYTES, FIELD_AT(selection, foreign_consumers), FOREIGN_CONSUMERS_MAX_BYTES},
         {"since", FIELD_NUMBER, FIELD_AT(selection, since_ms), UINT64_MAX},
         {"case_id", FIELD_BYTES, FIELD_AT(selection, case_id), SELECTION_CASE_DIGITS},
+        {"unmatched_users", FIELD_BYTES, FIELD_AT(selection, unmatched_users), SELECTION_UNMATCHED_MAX_BYTES},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)selection};
 }

@@ -112,20 +112,27 @@ static bool is_unsafe(uint32_t code)
     return is_control || is_separator || is_direction_mark || sets_direction;
 }
 
-size_t utf8_next(struct bytes text, uint32_t *ret_unsafe_code)
+size_t utf8_decode(struct bytes text, uint32_t *ret_code)
 {
     size_t len = code_point_len(text.data, text.len);
     if (len == 0) {
-        *ret_unsafe_code = 0xfffd; /* the replacement character */
+        *ret_code = 0xfffd; /* the replacement character */
         return 1;
     }
 
-    /* Decode the code point. */
     uint32_t code = len == 1 ? text.data[0] : text.data[0] & (0x7fu >> len);
     for (size_t i = 1; i < len; i++)
         code = code << 6 | (text.data[i] & 0x3fu);
+    *ret_code = code;
+    return len;
+}
 
-    *ret_unsafe_code = is_unsafe(code) ? code : UTF8_SAFE;
+size_t utf8_next(struct bytes text, uint32_t *ret_unsafe_code)
+{
+    uint32_t code;
+    size_t len = utf8_decode(text, &code);
+    bool is_invalid = len == 1 && code == 0xfffd;
+    *ret_unsafe_code = is_invalid || is_unsafe(code) ? code : UTF8_SAFE;
     return len;
 }
 

@@ -16,6 +16,10 @@ void utf8_repair(uint8_t *data, size_t len);
  * text that is not valid UTF-8, so check untrusted bytes with utf8_is_valid too. */
 bool utf8_has_control(struct bytes bytes);
 
+/* Returns the length in bytes of the first character of a text that is not empty. If it is not valid UTF-8, that is 1,
+ * and *ret_code is U+FFFD. */
+size_t utf8_decode(struct bytes text, uint32_t *ret_code);
+
 #define UTF8_SAFE UINT32_MAX /* not a code point; see utf8_next */
 
 /* Examines the first character of a text that is to be shown on a terminal, and returns its length in bytes. The text

@@ -8,6 +8,7 @@
 
 #include <inttypes.h>
 
+#include "base/user_list.h"
 #include "certificate/key.h"
 #include "sys/clock.h"
 #include "text/base64.h"
@@ -131,6 +132,20 @@ static void put_time_or_null(struct buf *out, const char *name, uint64_t wall_ms
         put_time(out, name, wall_ms);
 }
 
+/* Writes the places of the names that had no message, in the order in which the names are hashed, counted from 1. */
+static void put_unmatched_users(struct buf *out, struct bytes unmatched)
+{
+    jwrite_key(out, "unmatched_users");
+    buf_put_u8(out, '[');
+    for (uint32_t place = 0; place < 8 * unmatched.len; place++) {
+        if (user_list_is_unmatched(unmatched, place)) {
+            jwrite_comma(out);
+            jwrite_u64(out, place + 1);
+        }
+    }
+    buf_put_u8(out, ']');
+}
+
 /* Writes the field "job": who has asked for the job, and the conditions by which it has selected messages. */
 static void put_job(struct buf *out, const struct certificate_statement *statement)
 {
@@ -165,6 +180,8 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_string(out, "names_hash", job->selection.names_hash);
     if (job->selection.case_id.len > 0)
         jwrite_member_string(out, "case_id", job->selection.case_id);
+    if (job->selection.unmatched_users.len > 0)
+        put_unmatched_users(out, job->selection.unmatched_users);
     jwrite_member_u64(out, "slot_count", job->slots_count);
     buf_put_u8(out, '}');
 }

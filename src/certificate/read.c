@@ -148,6 +148,20 @@ static uint8_t bit_if_withheld(const struct jvalue *job, const char *name, uint8
     return get_bool(find_field(job, "withheld"), name) ? bit : 0;
 }
 
+/* Items that are not the place of a name are skipped. */
+static struct bytes read_unmatched_users(const struct jvalue *list, struct arena *arena)
+{
+    if (!has_kind(list, JVALUE_ARRAY))
+        return BYTES_NONE;
+
+    uint8_t *bits = arena_zero(arena, SELECTION_UNMATCHED_MAX_BYTES);
+    uint64_t number;
+    for (const struct jvalue *item = list->first; item != NULL; item = item->next)
+        if (canonical_get_number(item, &number) && number >= 1 && number <= SELECTION_USERS_MAX)
+            bits[(number - 1) / 8] |= (uint8_t)(1U << (number - 1) % 8);
+    return bytes_of(bits, SELECTION_UNMATCHED_MAX_BYTES);
+}
+
 /* Parses the field "job" of a document. */
 static const struct certificate_job *read_job(const struct jvalue *object, struct arena *arena)
 {
@@ -169,6 +183,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
                               bit_if_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
     job->selection.names_hash = get_text(object, "names_hash");
     job->selection.case_id = get_text(object, "case_id");
+    job->selection.unmatched_users = read_unmatched_users(find_field(object, "unmatched_users"), arena);
 
     job->has_blocked = get_bool(object, "block");
     uint64_t slots = 0;

@@ -141,6 +141,7 @@ int ctl_main(int argc, char **argv)
     free(words);
 
     client_free(ctl.client);
+    json_decref(ctl.user_lines);
     client_access_done(&ctl.access);
     flag_list_done(&ctl.flags.servers);
     flag_list_done(&ctl.flags.data_dirs);

@@ -62,8 +62,9 @@ struct msg_selected {
 
 /* The result of a DELETE_JOB command with the step BEGIN. */
 struct msg_job_result {
-    bool is_busy;      /* the job has not begun, because too many run (RUNNING_JOBS_MAX) */
-    uint64_t began_ms; /* of the job; for a repeated command, that of the first */
+    bool is_busy;                 /* the job has not begun, because too many run (RUNNING_JOBS_MAX) */
+    uint64_t began_ms;            /* of the job; for a repeated command, that of the first */
+    struct bytes unmatched_users; /* of the job's selection; likewise that of the first */
     /* After an unfinished END: the last user row that it has examined. Not sent to other nodes */
     struct bytes last_user;
     struct channel last_channel;

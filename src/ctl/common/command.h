@@ -61,6 +61,7 @@ struct ctl {
     uint64_t to_node_id; /* the id of the node that --to names; 0: not given */
     bool is_json;        /* -o json or -o ndjson */
     bool is_ndjson, is_csv;
+    json_t *user_lines; /* owned; the line of each name of --from-uids, once ctl_read_users has read them */
     bool begins_export; /* the next ctl_get or ctl_get_messages tells the server so, and clears this */
 };
 
@@ -234,7 +235,7 @@ MUST_USE enum err ctl_parse_range(const char *text, uint64_t *ret_start, uint64_
 void ctl_channel_path(const struct ctl_channel *channel, const char *suffix, struct buf *path);
 /* Builds a JSON selector from the flags --from-uid, --channel-type and so on. The caller frees it. Validation is
  * left to the server. Prints errors. */
-int ctl_build_selector(const struct ctl *ctl, json_t **ret_selector);
+int ctl_build_selector(struct ctl *ctl, json_t **ret_selector);
 /* Returns whether the first word of the line is y or yes, in upper or lower case. */
 bool ctl_is_yes(const char *line);
 

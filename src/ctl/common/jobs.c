@@ -5,6 +5,7 @@
 #include "client/url.h"
 #include "ctl/common/plain.h"
 #include "ctl/common/show.h"
+#include "ctl/common/users.h"
 #include "sys/clock.h"
 
 #include <inttypes.h>
@@ -170,15 +171,20 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
     bool prints_reply = ctl->is_json && ctl->flags.is_no_wait;
     if (salt != NULL && !prints_reply)
         ctl_notice("keep the salt %s: only with it can you show whom the job was for", salt);
+    if (salt != NULL)
+        ctl_report_unmatched(ctl, start_reply);
 
     if (code == CTL_OK && ctl->flags.is_no_wait)
         code = show_started(ctl, start_reply);
     else if (code == CTL_OK)
         code = ctl_job_follow(ctl, buf_string(&job_path), ret_job);
 
-    /* The polled job lacks the salt. Add it, for a caller that prints the job as JSON. */
+    /* The polled job lacks the salt and the names. Add them, for a caller that prints the job as JSON. */
     if (salt != NULL && *ret_job != NULL)
-        json_object_set_new(*ret_job, "salt", jtree_text(salt));
+        json_object_update_new(
+            *ret_job,
+            JTREE_OBJECT({"salt", jtree_text(salt)},
+                         {"unmatched_from_uids", json_incref(json_object_get(start_reply, "unmatched_from_uids"))}));
 
     /* If start_reply is set, the job has started, and only the polling has failed. CTL_UNREACHABLE would tell the user
      * that nothing was changed, and CTL_UNKNOWN that the start is in doubt, so replace these codes. */

@@ -10,9 +10,11 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/user_list.h"
 #include "base/utf8.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
+#include "ctl/common/users.h"
 #include "ctl/deletes/summary.h"
 #include "sys/clock.h"
 #include "sys/file.h"
@@ -386,13 +388,41 @@ static bool has_matched_nothing(const struct certificate_proof *proof)
     return proof->certificates[0].parts[0].statement.job != NULL && summary_sum(proof).messages == 0;
 }
 
+/* Returns the given names that have matched no message, as a JSON array. It is null if that is not known. */
+static json_t *unmatched_names(const struct finding *finding)
+{
+    if (finding->matched_names == NULL || summary_unmatched_users(&finding->proof).len == 0)
+        return json_null();
+
+    json_t *ret = json_array();
+    struct bytes users = finding->matched_names->selection.from_uid, name;
+    for (uint32_t place = 0; selection_next_user(&users, &name); place++)
+        if (user_list_is_unmatched(summary_unmatched_users(&finding->proof), place))
+            json_array_append_new(ret, jtree_bytes(name));
+    return ret;
+}
+
+static void append_unmatched(const struct ctl *ctl, const struct finding *finding, struct buf *out)
+{
+    json_t *names = unmatched_names(finding);
+    uint32_t count = user_list_count_unmatched(summary_unmatched_users(&finding->proof));
+    if (has_matched_nothing(&finding->proof))
+        buf_append_string(out,
+                          "NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.\n");
+    else if (count > 0 && json_is_null(names))
+        buf_printf(out, "NOTHING MATCHED: the erasure found no message for %s. Give the names to see which.\n",
+                   client_plural(count, "name").text);
+    JTREE_EACH (name, names)
+        ctl_append_unmatched(ctl, bytes_of(json_string_value(name), json_string_length(name)), out);
+    json_decref(names);
+}
+
 /* Appends the verdict. A valid certificate of a job that has deleted nothing gets a warning first, so that a reader
  * in a hurry does not take it for a success. */
 static void append_heading(const struct ctl *ctl, const struct finding *finding, struct buf *out)
 {
-    if (should_show_claims(ctl, finding) && has_matched_nothing(&finding->proof))
-        buf_append_string(out,
-                          "NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.\n");
+    if (should_show_claims(ctl, finding))
+        append_unmatched(ctl, finding, out);
 
     buf_printf(out, "%s: ", verdicts[finding->verdict].heading);
     if (finding->verdict == VERDICT_VALID)
@@ -493,6 +523,9 @@ static int write_erasure_text(const struct ctl *ctl, const struct finding *findi
     buf_append_string(&out, " and its " CTL_SALT_SUFFIX " file, which alone shows whom it is for");
     buf_append_string(&out, ctl->flags.keys == NULL ? "; the keys were not compared with saved ones\n" : "\n");
     append_heading(ctl, finding, &out);
+    if (finding->verdict == VERDICT_VALID && report->own_channels_left > 0)
+        buf_printf(&out, "INCOMPLETE: %s still there; to close the case, repeat the command with another --file.\n",
+                   report->own_channels_left == 1 ? "an own channel is" : "own channels are");
 
     int code = ctl_write(bytes_of(out.data + 1, out.len - 1)); /* without the line end that begins the first line */
     buf_done(&out);
@@ -506,6 +539,8 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
     struct buf json = BUF_INIT;
     buf_put_u8(&json, '{');
     jwrite_member_bool(&json, "nothing_matched", finding->has_valid_signatures && has_matched_nothing(&finding->proof));
+    jwrite_key(&json, "unmatched_from_uids");
+    jtree_append_take(&json, unmatched_names(finding));
     jwrite_member_text(&json, "verdict", verdicts[finding->verdict].name);
     if (finding->verdict == VERDICT_VALID)
         jwrite_member_null(&json, "detail");
@@ -517,6 +552,8 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
         jwrite_key(&json, "named_channels");
         jtree_append(&json, report->leftovers);
     }
+    if (report != NULL && ctl->flags.own_prefix != NULL)
+        jwrite_member_u64(&json, "own_channels_left_count", report->own_channels_left);
     if (report != NULL && report->backups_kept_ms > 0 && finding->has_valid_signatures)
         jwrite_member_u64(&json, "backups_gone_at", backups_gone_ms(finding, report));
 

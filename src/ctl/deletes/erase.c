@@ -6,6 +6,7 @@
 
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
+#include "ctl/common/users.h"
 #include "ctl/deletes/erase_wait.h"
 #include "ctl/deletes/leftovers.h"
 #include "ctl/deletes/selected.h"
@@ -98,8 +99,10 @@ static int begin_jobs(struct ctl *ctl, json_t *selector, const char *salt, struc
     int code = ctl_send(ctl, CLIENT_POST, SELECTED_DELETE_PATH, body, /* ret_location */ NULL, &reply);
     if (code == CTL_UNKNOWN)
         ctl_fail(code, "OPEN: the erasure may have begun; repeat this command to continue it");
-    if (code == CTL_OK)
+    if (code == CTL_OK) {
+        ctl_report_unmatched(ctl, reply); /* now, because the wait can be long, and can end without a certificate */
         erase_wait_add(wait, jtree_get_text(reply, "id", "?"));
+    }
     if (code == CTL_OK && ctl->flags.own_prefix != NULL)
         erase_wait_add(wait, jtree_get_text(reply, "own_channels_job_id", "?"));
     json_decref(reply);
@@ -125,8 +128,8 @@ static int wait_and_save(struct ctl *ctl, struct erase_wait *wait)
 }
 
 /* A job deletes only the messages that existed when it began, so newer ones may match the selector by now.
- * Counts them with a dry run, and warns if there are any. They do not make the command fail. */
-static void warn_of_newer_messages(struct ctl *ctl, json_t *selector)
+ * Counts them with a dry run, and warns if there are any. Returns how many own channels have such messages. */
+static uint64_t warn_of_newer_messages(struct ctl *ctl, json_t *selector)
 {
     struct buf text = BUF_INIT;
     json_t *counts = NULL;
@@ -140,8 +143,10 @@ static void warn_of_newer_messages(struct ctl *ctl, json_t *selector)
         ctl_notice("to erase them too, repeat the command with another --file");
     }
 
+    uint64_t ret = jtree_get_u64(json_object_get(counts, "own_channels"), "channel_count", 0);
     json_decref(counts);
     buf_done(&text);
+    return ret;
 }
 
 /* Checks the flags of `erase`. Except in a dry run, --file must name a file that does not exist yet. */
@@ -184,11 +189,14 @@ static int erase_and_report(struct ctl *ctl, json_t *selector, const char *salt,
         json_t *leftovers = forgets ? leftovers_find(ctl, selector) : NULL;
         if (!ctl->is_json)
             leftovers_show(leftovers);
-        warn_of_newer_messages(ctl, selector);
+        uint64_t own_used = warn_of_newer_messages(ctl, selector), own_named = leftovers_count_own(ctl);
 
         const struct erase_report report = {.leftovers = leftovers,
-                                            .backups_kept_ms = erase_wait_backups_kept_ms(&wait)};
+                                            .backups_kept_ms = erase_wait_backups_kept_ms(&wait),
+                                            .own_channels_left = MAX(own_used, own_named)};
         code = ctl_verify_certificate(ctl, ctl->flags.file, keys, &report);
+        if (code == CTL_OK && report.own_channels_left > 0)
+            code = CTL_REFUSED;
         json_decref(leftovers);
     }
     erase_wait_done(&wait);

@@ -79,6 +79,46 @@ json_t *leftovers_find(struct ctl *ctl, const json_t *selector)
                         {"empty_channel_count", jtree_u64(search.empty_count)}, {"channels", listed});
 }
 
+static bool has_own_prefix(const struct ctl *ctl, const json_t *item, const char *member)
+{
+    return bytes_has_prefix(bytes_of_string(jtree_get_text(item, member, "")), bytes_of_string(ctl->flags.own_prefix));
+}
+
+/* `list` is the member of the reply to `path`, and `cure` the command that removes one of its items. */
+static void warn_of_settings(struct ctl *ctl, const char *path, const char *list, const char *cure)
+{
+    json_t *reply = NULL;
+    (void)ctl_get_quietly(ctl, path, &reply); /* a token that erases may lack the role for these */
+    JTREE_EACH (item, json_object_get(reply, list)) {
+        if (has_own_prefix(ctl, item, "channel_prefix") || has_own_prefix(ctl, item, "channel_id"))
+            ctl_notice("the own prefix is still stored in one of the %s, '%s': see 'lethectl %s'", list,
+                       jtree_get_text(item, "name", "?"), cure);
+    }
+    json_decref(reply);
+}
+
+uint64_t leftovers_count_own(struct ctl *ctl)
+{
+    if (ctl->flags.own_prefix == NULL)
+        return 0;
+    warn_of_settings(ctl, "/v1/retention", "rules", "retention remove");
+    warn_of_settings(ctl, "/v1/admin/holds", "holds", "hold lift");
+    warn_of_settings(ctl, "/v1/consumers", "consumers", "consumer remove");
+
+    struct buf path = BUF_INIT;
+    json_t *reply = NULL;
+    buf_append_string(&path, "/v1/channels");
+    client_url_append_query(&path, "channel_prefix", ctl->flags.own_prefix);
+    if (ctl->flags.has_channel_type)
+        client_url_append_query_u64(&path, "channel_type", ctl->flags.channel_type);
+    (void)ctl_get_quietly(ctl, buf_string(&path), &reply); /* leftovers_find has told of a missing role */
+
+    uint64_t ret = json_array_size(json_object_get(reply, "channels"));
+    json_decref(reply);
+    buf_done(&path);
+    return ret;
+}
+
 /* Whoever sends a message chooses the id, so it is quoted for the shell. */
 static void show_command(const json_t *channel)
 {

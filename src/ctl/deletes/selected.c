@@ -8,6 +8,7 @@
 #include "client/url.h"
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
+#include "ctl/common/users.h"
 
 static void append_user_argument(const struct ctl *ctl, struct buf *out)
 {
@@ -135,6 +136,7 @@ int ctl_run_user_unblock(struct ctl *ctl)
 static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
 {
     struct buf out = BUF_INIT;
+    ctl_report_unmatched(ctl, counts);
     if (ctl->is_json)
         return ctl_write_tree(ctl, counts, /* list */ NULL);
 
@@ -155,6 +157,7 @@ static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
 static int confirm_job(struct ctl *ctl, const char *verb, const json_t *counts, const char *question)
 {
     struct buf text = BUF_INIT;
+    ctl_report_unmatched(ctl, counts);
     buf_append_string(&text, verb);
     selected_append_counts(ctl, counts, &text);
     if (ctl->flags.is_blocking)
@@ -227,11 +230,14 @@ int selected_preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_be_
     const char *question =
         may_be_resuming ? "Delete them permanently, or continue the earlier erasure?" : "Delete them permanently?";
     json_t *counts = NULL;
-    if (flags->is_yes && !flags->is_dry_run)
-        return CTL_OK;
+    int code = ctl_check_stray_users(ctl);
+    if (code != CTL_OK || (flags->is_yes && !flags->is_dry_run))
+        return code;
 
-    int code = ctl_send(ctl, CLIENT_POST, SELECTED_DELETE_PATH, selected_delete_body(flags, selector, "dry_run"),
-                        /* ret_location */ NULL, &counts);
+    code = ctl_send(ctl, CLIENT_POST, SELECTED_DELETE_PATH, selected_delete_body(flags, selector, "dry_run"),
+                    /* ret_location */ NULL, &counts);
+    if (code == CTL_OK && may_be_resuming && !flags->is_dry_run) /* the job may have deleted their messages */
+        json_object_set_new(counts, "unmatched_from_uids", json_array());
     if (code == CTL_OK)
         code = flags->is_dry_run ? show_counts(ctl, verb, counts) : confirm_job(ctl, verb, counts, question);
     json_decref(counts);

@@ -13,6 +13,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/user_list.h"
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
@@ -46,6 +47,12 @@ struct certificate_total summary_sum(const struct certificate_proof *proof)
     return sum;
 }
 
+struct bytes summary_unmatched_users(const struct certificate_proof *proof)
+{
+    const struct certificate_job *job = proof->certificates[0].parts[0].statement.job;
+    return job == NULL ? BYTES_NONE : job->selection.unmatched_users;
+}
+
 void summary_append_claim(const struct certificate_proof *proof, struct buf *out)
 {
     const struct certificate *certificate = &proof->certificates[0];
@@ -65,6 +72,9 @@ void summary_append_claim(const struct certificate_proof *proof, struct buf *out
     /* A reader who sees only this line must not take the job for the erasure of a person. */
     if (record == NULL && selection_has_times(&certificate->parts[0].statement.job->selection))
         buf_append_string(out, ", but only those of a limited time");
+    uint32_t unmatched_count = user_list_count_unmatched(summary_unmatched_users(proof));
+    if (count > 0 && unmatched_count > 0)
+        buf_printf(out, ", but %s matched nothing", client_plural(unmatched_count, "name").text);
 }
 
 /* Appends the lines that describe a single delete or edit. */
@@ -106,10 +116,17 @@ static void append_users(const struct certificate_job *job, const struct selecti
     } else if (verified_names == NULL) {
         buf_append_string(out, "users whom the certificate does not name; check a name with --from-uid");
     } else {
-        for (struct bytes users = verified_names->from_uid, name; selection_next_user(&users, &name);) {
+        struct bytes users = verified_names->from_uid, unmatched = job->selection.unmatched_users, name;
+        for (uint32_t place = 0; selection_next_user(&users, &name); place++) {
+            if (user_list_is_unmatched(unmatched, place)) /* first, so that no name can push it out of sight */
+                buf_append_string(out, "(nothing matched) ");
             client_append_printable(name, out);
             if (users.len > 0) /* one name per line, because a name can have a comma */
                 summary_begin_line("", out);
+        }
+        if (unmatched.len == 0 && selection_count_users(verified_names) > 1) {
+            summary_begin_line("Unknown:", out);
+            buf_append_string(out, "whether each of these names has matched a message; a misspelt one erases nothing");
         }
     }
 }

@@ -15,6 +15,8 @@ struct verified_names {
 
 /* Like certificate_sum, for all certificates of the proof. */
 struct certificate_total summary_sum(const struct certificate_proof *proof);
+/* Returns selection.unmatched_users of the job for the users. It is empty for the certificate of a delete. */
+struct bytes summary_unmatched_users(const struct certificate_proof *proof);
 /* Appends what the proof claims: "3 messages were erased from all nodes". */
 void summary_append_claim(const struct certificate_proof *proof, struct buf *out);
 /* Starts a new line with a label, padded so that the values of all lines are aligned. */
@@ -39,8 +41,9 @@ int ctl_read_salt(const char *path, struct buf *salt);
 int ctl_read_keys(const struct ctl *ctl, struct buf *keys);
 /* What `erase` knows beyond the proof. */
 struct erase_report {
-    const json_t *leftovers;  /* leftovers.h; may be NULL */
-    uint64_t backups_kept_ms; /* how long after the erasure a backup may have its messages; 0: there is no schedule */
+    const json_t *leftovers;    /* leftovers.h; may be NULL */
+    uint64_t backups_kept_ms;   /* how long after the erasure a backup may have its messages; 0: there is no schedule */
+    uint64_t own_channels_left; /* the own channels that still have messages, or their names */
 };
 /* Checks the proof in a file as `certificate verify` does, and prints the result. `keys` comes from ctl_read_keys.
  * `report` is NULL, unless the proof was just received from the cluster. It is then trusted without --keys, and the

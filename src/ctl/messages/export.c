@@ -11,6 +11,7 @@
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
+#include "ctl/common/users.h"
 #include "ctl/messages/settings.h"
 #include "sys/clock.h"
 #include "sys/file.h"
@@ -386,6 +387,12 @@ static int handle_stream_line(struct export_download *stream, struct bytes line)
     if (client_json_bool(root, "done", false)) {
         stream->has_final_line = true;
         stream->reported_count = client_json_u64(root, "message_count", 0);
+        json_t *totals = NULL;
+        if (jtree_parse(line, &totals, &why) == OK)
+            ctl_report_unmatched(stream->export.ctl, totals);
+        else
+            code = ctl_fail(CTL_REFUSED, "the last line of the export is %s", why.text);
+        json_decref(totals);
     } else if (cursor == NULL) {
         code = ctl_fail(CTL_REFUSED, "a line of the export has no cursor");
     } else {

@@ -29,6 +29,7 @@ enum { SHOWN_SLOTS_MAX = 64, FIRST_PAUSE_MS = 50, LONGEST_PAUSE_MS = 500 };
 struct beginning {
     struct job_reading reading; /* must be the first member */
     struct command command;
+    const struct why *refusal;
     delete_job_begun *next;
     void *caller_state; /* req->state of the caller */
     bool is_repeated;
@@ -38,7 +39,7 @@ static void return_to_caller(struct request *req)
 {
     const struct beginning *beginning = req->state;
     req->state = beginning->caller_state;
-    beginning->next(req, beginning->is_repeated);
+    beginning->next(req, beginning->is_repeated, beginning->command.delete_job.selection.unmatched_users);
 }
 
 /* Runs when slot 0 has answered DELETE_JOB_SPREAD. An error is ignored: slot 0 then keeps the job among those that may
@@ -77,7 +78,9 @@ static void on_begun_in_slot_0(struct request *req)
         return;
     }
 
-    /* The other slots get the start time from slot 0, so that all parts of the job have the same one. */
+    /* The other slots get these from slot 0, so that all parts of the job have the same, also after a retry. */
+    beginning->command.delete_job.selection.unmatched_users =
+        arena_copy(&req->arena, req->call.result->job.unmatched_users);
     beginning->command.delete_job.began_ms = req->call.result->job.began_ms;
     beginning->command.delete_job.marks_index = req->call.result->log_index;
     node_call_free_result(&req->call);
@@ -89,6 +92,11 @@ static void on_begun_in_slot_0(struct request *req)
 static void begin_in_slot_0(struct request *req)
 {
     const struct beginning *beginning = req->state;
+    if (beginning->refusal != NULL && !beginning->is_repeated) {
+        reply_problem(req, beginning->refusal->err, beginning->refusal);
+        return;
+    }
+
     struct why why = {.err = OK};
     enum err err = slot_commands_reserve(req, &beginning->command, &why);
     if (err == OK)
@@ -105,17 +113,22 @@ static void begin_unless_in_all_slots(struct request *req)
     struct beginning *beginning = req->state;
     beginning->is_repeated = job_sum_parts_count(&beginning->reading.sums[0]) > 0;
     req->is_partly_applied |= beginning->is_repeated;
-    if (job_sum_parts_count(&beginning->reading.sums[0]) == job_all_slots_count(&beginning->reading))
-        return_to_caller(req);
-    else
+    if (job_sum_parts_count(&beginning->reading.sums[0]) < job_all_slots_count(&beginning->reading)) {
         begin_in_slot_0(req);
+        return;
+    }
+    beginning->command.delete_job.selection.unmatched_users =
+        arena_copy(&req->arena, beginning->reading.sums[0].sample.selection.unmatched_users);
+    return_to_caller(req);
 }
 
-void delete_jobs_begin(struct request *req, const struct command *command, bool may_be_retry, delete_job_begun *next)
+void delete_jobs_begin(struct request *req, const struct command *command, bool may_be_retry, const struct why *refusal,
+                       delete_job_begun *next)
 {
     struct beginning *beginning = arena_alloc(&req->arena, sizeof(*beginning));
     *beginning = (struct beginning){.reading = {.ids = &beginning->command.delete_job.job, .ids_count = 1},
                                     .command = *command,
+                                    .refusal = refusal,
                                     .next = next,
                                     .caller_state = req->state};
     req->state = beginning;

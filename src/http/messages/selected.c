@@ -14,6 +14,7 @@
 #include "http/messages/handlers.h"
 #include "http/messages/selector.h"
 #include "http/messages/selection_walk.h"
+#include "http/messages/unmatched.h"
 #include "http/request/access.h"
 #include "http/request/confirmations.h"
 #include "http/request/reply.h"
@@ -35,6 +36,7 @@ struct pass_counts {
 struct count_state {
     struct slot_scan scan; /* must be the first member */
     struct selection_walk walk;
+    struct selector selector; /* only for the reply to a count or a dry run */
     uint64_t bytes, held_messages, held_empty_channels;
     bool is_user_blocked, dry_run;
     bool shows_block, shows_empty_channels;
@@ -131,6 +133,7 @@ static void reply_counts(struct request *req)
     jwrite_member_u64(out, "held_message_count", state->held_messages);
     if (state->shows_empty_channels)
         jwrite_member_u64(out, "held_empty_channel_count", state->held_empty_channels);
+    unmatched_write(&state->selector, out);
     write_examples(&state->others, out);
     if (state->walk.is_in_own_channels) {
         jwrite_key(out, "own_channels");
@@ -174,6 +177,17 @@ static void prepare_count(struct request *req, struct count_state *state, const 
     req->is_long = true; /* counting reads every message of the matching channels */
 }
 
+/* A dry run is refused as its delete would be. */
+static void count_after_names(struct request *req)
+{
+    const struct count_state *state = req->state;
+    struct why why = {.err = OK};
+    if (state->dry_run && unmatched_check_strays(&state->selector, &why) != OK)
+        reply_problem(req, why.err, &why);
+    else
+        slot_scan_start(req);
+}
+
 /* Counts the selector's messages in all slots, and replies. dry_run: this is the dry run of a delete. */
 static void start_count(struct request *req, const struct selector *selector, bool dry_run)
 {
@@ -190,7 +204,8 @@ static void start_count(struct request *req, const struct selector *selector, bo
      * the user's own channels. */
     state->walk.own_channels.forget_channels = dry_run && selector->own_prefix.len > 0;
     state->shows_empty_channels = selector->selection.forget_channels || state->walk.own_channels.forget_channels;
-    slot_scan_start(req);
+    state->selector = *selector;
+    unmatched_find(req, &state->selector, /* may_give_up */ false, count_after_names);
 }
 
 /* Handles POST /v1/messages:count. */
@@ -219,6 +234,7 @@ struct deletion {
     struct command own_command; /* in a case, the job for the user's own channels */
     struct command *beginning;  /* the one of the two that is being begun */
     bool is_repeated;           /* an earlier request has begun one of them */
+    const struct why *refusal;  /* for stray characters in a name, or NULL */
     const char *salt;           /* in the arena; the names in the selector are hashed with it */
     bool has_client_salt, dry_run;
 };
@@ -304,6 +320,8 @@ static void reply_job_begun(struct request *req)
     jwrite_member_bool(&req->out, "repeated", deletion->is_repeated);
     delete_reply_write_purged(&req->out, /* is_new */ !deletion->is_repeated);
 
+    unmatched_write(&deletion->selector, &req->out);
+
     /* Only the reply to an erasure has the count. It is null if counting took too long or a slot failed. */
     if (deletion->is_count_valid)
         jwrite_member_u64(&req->out, "matching_message_count", deletion->count.walk.messages);
@@ -345,10 +363,13 @@ static void complete_job_command(struct request *req, const char *salt, struct c
 static void begin_job(struct request *req, struct command *command);
 
 /* Runs when all slots have begun a job. is_repeated: an earlier request has begun the same job. */
-static void on_job_begun(struct request *req, bool is_repeated)
+static void on_job_begun(struct request *req, bool is_repeated, struct bytes unmatched_users)
 {
     struct deletion *deletion = req->state;
     deletion->is_repeated |= is_repeated;
+    deletion->refusal = NULL;
+    if (is_repeated || unmatched_users.len > 0) /* this request has not found what the job has deleted since */
+        deletion->selector.unmatched_users = unmatched_users;
     if (deletion->beginning == &deletion->command) {
         reply_job_begun(req);
         return;
@@ -363,7 +384,8 @@ static void begin_in_slots(struct request *req)
 {
     struct deletion *deletion = req->state;
     req->timeout_start_ms = clock_mono_ms(); /* counting must not use up the request's timeout */
-    delete_jobs_begin(req, deletion->beginning, /* may_be_retry */ deletion->has_client_salt, on_job_begun);
+    delete_jobs_begin(req, deletion->beginning, /* may_be_retry */ deletion->has_client_salt, deletion->refusal,
+                      on_job_begun);
 }
 
 /* Runs when the consumers were read. Records in the job those whose filters exclude all its channels, and who therefore
@@ -381,6 +403,11 @@ static void begin_job(struct request *req, struct command *command)
     struct deletion *deletion = req->state;
     deletion->beginning = command;
     complete_job_command(req, deletion->salt, command);
+
+    /* It is not part of the id, because a retry finds fewer messages. The first job of a case has it too, so that a
+     * retry can pass it on to the second. */
+    if (node_level_is_reached(http_node(req->http), WIRE_LEVEL_2))
+        command->delete_job.selection.unmatched_users = deletion->selector.unmatched_users;
 
     /* A job that drops its channel names at its end must first record which consumers it does not concern. */
     if (selection_loses_channel_names(&command->delete_job.selection))
@@ -450,6 +477,20 @@ static void count_and_begin(struct request *req, struct deletion *deletion)
     slot_scan_start(req);
 }
 
+/* Runs when it is known which names match nothing, or when that search was given up. */
+static void begin_after_names(struct request *req)
+{
+    struct deletion *deletion = req->state;
+    struct why why = {.err = OK};
+    if (unmatched_check_strays(&deletion->selector, &why) != OK)
+        deletion->refusal = memcpy(arena_alloc(&req->arena, sizeof(why)), &why, sizeof(why));
+
+    if (deletion->command.delete_job.erases)
+        count_and_begin(req, deletion);
+    else
+        begin_first_job(req);
+}
+
 /* Handles POST /v1/messages:delete. Builds the command that begins the delete job, and sends it to all slots. A dry run
  * only counts the matching messages. */
 void selector_delete_run(struct request *req)
@@ -478,8 +519,6 @@ void selector_delete_run(struct request *req)
         reply_problem(req, err, &why);
     else if (deletion->dry_run)
         start_count(req, &deletion->selector, /* dry_run */ true);
-    else if (job->erases)
-        count_and_begin(req, deletion);
     else
-        begin_first_job(req);
+        unmatched_find(req, &deletion->selector, /* may_give_up */ true, begin_after_names);
 }

@@ -9,6 +9,7 @@
 #include "http/messages/payload.h"
 #include "http/messages/selector.h"
 #include "http/messages/selection_walk.h"
+#include "http/messages/unmatched.h"
 #include "http/request/access.h"
 #include "http/request/cursor.h"
 #include "http/request/reply.h"
@@ -26,6 +27,7 @@ enum { CURSOR_CHANNEL_TYPE, CURSOR_MESSAGE_SEQ, CURSOR_MESSAGES, CURSOR_CHANNELS
 
 struct selected_export {
     struct selection_walk walk;
+    struct selector selector;
     /* `slot` is being exported. In the slots below confirmed_end, a linearizable read has confirmed that this node is
      * up to date. */
     uint32_t slot, confirmed_end, slots_count;
@@ -88,6 +90,7 @@ static void write_totals(const struct selected_export *export, struct buf *out)
     buf_append_string(out, "{\"done\":true");
     jwrite_member_u64(out, "message_count", export->walk.messages);
     jwrite_member_u64(out, "channel_count", export->walk.channels);
+    unmatched_write(&export->selector, out);
     buf_append_string(out, "}\n");
 }
 
@@ -232,6 +235,11 @@ static enum err read_cursor(struct request *req, struct selected_export *export,
     return OK;
 }
 
+static void confirm_first_slots(struct request *req)
+{
+    start_confirming(req, req->state, begin_stream);
+}
+
 /* Sets up the export of a selector, and confirms its first slots. */
 static void start_export(struct request *req, const struct selector *selector)
 {
@@ -242,6 +250,7 @@ static void start_export(struct request *req, const struct selector *selector)
     export->reads.may_forward = true;
     export->reads.is_linearizable = true; /* that node must confirm the slot too */
 
+    export->selector = *selector;
     export->walk.query.selection = selector->selection;
     export->walk.own_channels = selector_own_channels(selector);
     export->walk.query.wants = MSG_SELECTED_MESSAGES;
@@ -252,7 +261,7 @@ static void start_export(struct request *req, const struct selector *selector)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        start_confirming(req, export, begin_stream);
+        unmatched_find(req, &export->selector, /* may_give_up */ false, confirm_first_slots);
 }
 
 /* Handles POST /v1/messages:export: parses the selector in the body, and starts the export. */
@@ -270,5 +279,6 @@ void selector_export_run(struct request *req)
     /* The stream outlives the body, so copy the strings. */
     fields_keep(&req->arena, selection_fields(&selector.selection));
     selector.own_prefix = arena_copy(&req->arena, selector.own_prefix);
+    selector.list = NULL;
     start_export(req, &selector);
 }

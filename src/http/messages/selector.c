@@ -145,5 +145,11 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
     enum err err = json_fields_parse(req, ret_body, why);
     if (err == OK)
         err = read_conditions(req, *ret_body, &ret->selection, why);
-    return err == OK ? read_own_prefix(req, *ret_body, ret, why) : err;
+    if (err == OK)
+        err = read_own_prefix(req, *ret_body, ret, why);
+    if (err == OK) {
+        ret->list = jvalue_find(*ret_body, "from_uids");
+        ret->accounts_for_users = ret->list != NULL || ret->own_prefix.len > 0;
+    }
+    return err;
 }

@@ -11,6 +11,9 @@ struct selector {
     struct selection selection;
     struct bytes own_prefix; /* the ids of the user's own channels begin so; empty: there are none */
     struct type_filter own_channel_type;
+    const struct jvalue *list;    /* the member from_uids, or NULL */
+    bool accounts_for_users;      /* with a list or own channels, a total does not show whether a name has matched */
+    struct bytes unmatched_users; /* as in struct selection; see unmatched.h */
 };
 
 /* Returns the selection of all messages in the own channels. It is valid only if there is an own_prefix. */

@@ -37,7 +37,7 @@ struct confirmations {
     uint32_t kept_days;
 };
 
-/* Returns whether no restore with Lethe's tools can show the messages, so that they may get a certificate. */
+/* Returns whether no restore by the guides can show the messages, so that they may get a certificate. */
 bool confirmations_allow_certificate(const struct confirmations *confirmations);
 
 /* What a certificate waits for, with the cure */

@@ -36,6 +36,7 @@ MODULES = [
     "test_lists",
     "test_leftovers",
     "test_cases",
+    "test_user_lists",
     "test_reply_sizes",
     "test_damaged_job",
     "test_members",

@@ -47,7 +47,7 @@ def test_an_export_has_each_message_of_the_case_once() -> None:
         fill(daemon)
         lines = export(client, CASE)
         equal(payloads(client, CASE), [0, 1, 2, 3, 4])
-        equal(lines[-1], {"done": True, "message_count": 5, "channel_count": 4})
+        equal(lines[-1], {"done": True, "message_count": 5, "channel_count": 4, "unmatched_from_uids": []})
         for at, line in enumerate(lines[:-1]):
             equal(export(client, CASE, line["cursor"]), lines[at + 1 :])
         client.post(f"/v1/messages:export?cursor={lines[0]['cursor']}", {"from_uid": "ann"}, expect=400)
@@ -99,7 +99,26 @@ def test_a_hold_on_an_own_channel_leaves_no_proof() -> None:
 
         client.delete("/v1/admin/holds/h?reason=settled", expect=200)
         code, out, err = lethectl(daemon, erase + " --yes")
-        equal((code, out.splitlines()[-1]), (0, "VALID: 1 message was erased from all nodes."), err)
+        verdict = "VALID: 1 message was erased from all nodes, but 1 name matched nothing."
+        equal((code, out.splitlines()[-1]), (0, verdict), err)
+        equal(payloads(client, {"all": True}), [5, 6])
+
+
+def test_a_late_answer_leaves_the_case_incomplete() -> None:
+    with Daemon("--cluster-slot-count", "2") as daemon:
+        client, erase = Client(daemon), f"lethectl erase ann --own-prefix c/ann/ --yes --file {daemon.directory}/"
+        fill(daemon)
+        client.ask("PUT", "/v1/consumers/search", {"channel_prefix": "c/ann/"}, expect=200)
+        equal(lethectl(daemon, erase + "first --wait=1ms")[0], 7)
+        late = {"channel_type": 2, "channel_id": "c/ann/1", "from_uid": "agent", "payload": "9"}
+        equal(client.post("/v1/messages:batch", {"messages": [late]}, expect=200).json["failed_count"], 0)
+        client.delete("/v1/consumers/search", expect=200)
+        client.ask("PUT", "/v1/retention/short", {"channel_prefix": "c/ann/", "max_age": "30d"}, expect=200)
+
+        code, out, err = lethectl(daemon, erase + "first")
+        check(code == 1 and out.splitlines()[-1].startswith("INCOMPLETE: an own channel"), out + err)
+        check("one of the rules, 'short'" in err, err)
+        equal(lethectl(daemon, erase + "second")[0], 0)
         equal(payloads(client, {"all": True}), [5, 6])
 
 

@@ -177,7 +177,7 @@ def add_lists_of_users(vectors):
         ("no-verdict", "in-latin-1", users.encode("latin-1")),
         ("no-verdict", "in-utf-16", users.encode("utf-16-le")),
         ("no-verdict", "with-a-space", users.replace("\n", " \n")),
-        ("no-verdict", "with-an-empty-line", users + "\n"),
+        ("valid", "with-an-empty-line", users + "\n"),
         ("no-verdict", "empty", ""),
     ):
         vectors.expect(verdict, "two-users.json", names="--from-uids " + vectors.write(f"users-{name}.txt", content))

@@ -113,6 +113,7 @@ export function driverOf(lethe) {
     try {
       const result = (commands[name] ? commands : client)[name](...values, options);
       reply = { result: (await settle(result, take)) ?? null, position: result?.position };
+      reply.unmatched = result?.unmatched_from_uids;
     } catch (error) {
       if (!(error instanceof lethe.LetheError)) throw error;
       const { problem, retryKey, jobId, salt } = error;

@@ -182,7 +182,8 @@ async def perform(commands, name, arguments, options, take):
             stack.callback(lambda: task.cancel() or task.result())
         try:
             result = method(*map(argument_of, arguments), **options)
-            return {"result": await settle(result, take), "position": getattr(result, "position", None)}
+            reply = {"result": await settle(result, take), "position": getattr(result, "position", None)}
+            return reply | {"unmatched": getattr(result, "unmatched_from_uids", None)}
         except lethe.LetheError as error:
             members = {name: getattr(error, name, None) for name in ("problem", "retry_key", "job_id", "salt")}
             return {"error": [type(error).__name__, error.code], "text": repr(error), **members}

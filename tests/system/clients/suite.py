@@ -407,6 +407,10 @@ def test_erasure_by_selector(_nodes, call):
         call.fill(inside, 2, user)
         call("erase", user, prefix=inside)
         equal([one["channel"] for one in call("export", {"$users": [user, "other"]})], [outside])
+    equal(call.last["unmatched"], ["other"])
+    for method in "count", "start_delete", "erase":
+        call.fill(inside, 1, user)
+        equal(call(method, {"$users": [user, "other"]}, prefix=inside)["unmatched_from_uids"], ["other"], method)
     for users in (None, {"$users": []}, [user, "other"], {"channel": outside}, {user: 1}, True):
         for method in ("erase", "start_delete", "export", "count"):
             equal(call.error(method, users, prefix=outside), ["Invalid", "bad_parameter"], (method, users))

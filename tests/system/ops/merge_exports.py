@@ -93,7 +93,9 @@ def test_bad_input_is_refused():
     for wrong, error in (
         ({"delete_log": ""}, "lacks the delete"),
         ({"delete_log": record + record[:-5]}, "is cut"),
-        ({"cluster": good["cluster"][:-1]}, "is cut"),
+        ({"cluster": good["cluster"][:-2]}, "is cut"),
+        ({"cluster": "[" * 100_000}, "one JSON object in each line"),
+        ({"cluster": " " * (33 << 20)}, "over 32 MiB"),
         ({"mistake": good["backup"]}, "wrong kind"),
         ({"backup": ""}, "0 of 1"),
     ):
@@ -121,8 +123,20 @@ def test_no_editor_hides_an_erased_user():
         ("ann\n\n\ufeffbob", "0 of 1"),
         ("bob \n", "0 of 1"),
         ("bob\t\n", "control character"),
-        ("ann\rbob\r", "control character"),
+        ("ann\rbob\r", "0 of 1"),
+        *((f"ann\n{name}\n", "line 2 has an invisible") for name in ("bob\xa0", "\u200bbob", '"bob"', "'bob'")),
         ("b\0o\0b\0", "control character"),  # UTF-16
     ):
         code, out, err = merge(erased_users=users, **good)
         check(code == 1 and error in err and "payload" not in out, f"{users!r}: {code} {err}")
+    code, _, err = merge(erased_users="\nBob\n", **good)
+    check(code == 0 and "NOTHING MATCHED: line 2" in err, err)
+
+
+def test_files_as_editors_save_them():
+    record, long_number = text_of([record_of("a", 1, 1)]), text_of([MESSAGE]).replace('"x"', "7" * 5000)
+    good = {"cluster": text_of([HOLE]), "backup": long_number, "delete_log": record, "mistake": record}
+    clean = merge(**good)
+    check(clean[0] == 0 and "7" * 5000 in clean[1], clean[2])
+    for save in (lambda text: "\ufeff" + text.replace("\n", "\r\n"), lambda text: f"\n{text}\n \n", str.rstrip):
+        equal(merge(**{name: save(text) for name, text in good.items()}), clean)

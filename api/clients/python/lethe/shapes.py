@@ -165,11 +165,13 @@ class PartCounts(TypedDict):
 class Counts(PartCounts):
     bytes: int
     own_channels: NotRequired[PartCounts]  # with own_prefix: the part of the counts that is in those channels
+    unmatched_from_uids: NotRequired[list[str]]  # with a set of users or own_prefix
 
 
 class StartedJob(TypedDict):
     job_id: str
     salt: str  # shows whom the certificate is for; no node keeps it
+    unmatched_from_uids: NotRequired[list[str] | None]  # with a set of users or own_prefix; None: not known
 
 
 class Erasure(StartedJob):

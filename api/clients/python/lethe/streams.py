@@ -27,6 +27,7 @@ class Source(Generic[T]):
     is_endless = False
     is_done = False
     position: str | None = None
+    unmatched_from_uids: list[str] | None = None
     error: Exception | None = None  # is raised after the items that were read, so that it keeps none of them back
 
     async def read(self, stop: Stop) -> list[T]:
@@ -44,6 +45,11 @@ class BaseStream(Generic[T]):
     def position(self) -> str | None:
         """Of `history`, after its last message: a `tail` from here has all later messages, edits and deletes."""
         return self._source.position
+
+    @property
+    def unmatched_from_uids(self) -> list[str] | None:
+        """Of `export` with a set of users or own_prefix, after its last message: the users who have none."""
+        return self._source.unmatched_from_uids
 
     def close(self) -> None:
         """Ends the iteration at once, also while it waits. Any thread or task can call it."""
@@ -192,7 +198,7 @@ class Export(Source[ExportedMessage]):
         lines = await self.net.read(request, stop)
         self.is_done = "done" in lines[-1]
         if self.is_done:
-            lines.pop()
+            self.unmatched_from_uids = lines.pop().get("unmatched_from_uids")
         for line in lines:
             self.cursor = line.pop("cursor")
         return [message_of(line) | {"channel": name_of(line)} for line in lines]

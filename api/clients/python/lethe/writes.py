@@ -134,10 +134,17 @@ async def begin_jobs(net: Transport, body: Members, salt: str) -> Json:
     return await net.write(Request("POST", "/v1/messages:delete", given(body | {"salt": salt}), expect="id"))
 
 
+def job_of(begun: Json, salt: str) -> StartedJob:
+    job: StartedJob = {"job_id": begun["id"], "salt": salt}
+    if "unmatched_from_uids" in begun:
+        job["unmatched_from_uids"] = begun["unmatched_from_uids"]
+    return job
+
+
 async def start_job(net: Transport, body: Members) -> StartedJob:
     """The salt is new for each call. With an old one, the server would return the old job and delete nothing."""
     salt = new_key()
-    return {"job_id": (await begin_jobs(net, body, salt))["id"], "salt": salt}
+    return job_of(await begin_jobs(net, body, salt), salt)
 
 
 async def state(net: Transport, path: str, expect: str, wait_for: str | None, wait: float) -> Json:
@@ -208,6 +215,8 @@ async def erase(net: Transport, body: Members, salt: str | None, wait: float) ->
     try:
         text = await confirmed_certificate(net, begun["id"], end)
         erasure: Erasure = {"job_id": begun["id"], "salt": salt, "certificate": text}
+        if "unmatched_from_uids" in begun:
+            erasure["unmatched_from_uids"] = begun["unmatched_from_uids"]
         if "own_prefix" in body:
             erasure["own_channels_job_id"] = begun["own_channels_job_id"]
             own = await confirmed_certificate(net, begun["own_channels_job_id"], end)

@@ -14,6 +14,8 @@ export interface Problem {
 export interface Stream<T> extends AsyncIterableIterator<T> {
   /** Of `history`, after its last message: a `tail` from here has all later messages, edits and deletes. */
   readonly position: string | null;
+  /** Of `export` with a Set of users or `ownPrefix`, after its last message: the users who have none. */
+  readonly unmatched_from_uids: string[] | null;
   /** Ends the iteration at once, also while it waits. */
   close(): void;
 }
@@ -138,12 +140,16 @@ export interface Counts {
   bytes: number;
   /** With `ownPrefix`: the part of the counts that is in those channels. */
   own_channels?: { message_count: number; channel_count: number };
+  /** With a Set of users or `ownPrefix`: the users who have no such message. */
+  unmatched_from_uids?: string[];
 }
 
 export interface StartedJob {
   job_id: string;
   /** Shows whom the certificate is for. No node keeps it. */
   salt: string;
+  /** As in Counts, when the job began. null: not known. */
+  unmatched_from_uids?: string[] | null;
 }
 
 export interface Erasure extends StartedJob {

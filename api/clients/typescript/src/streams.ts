@@ -23,6 +23,7 @@ export interface Source<T> {
   readonly isEndless?: boolean;
   readonly isDone?: boolean;
   readonly position?: string | null;
+  readonly unmatchedUsers?: string[];
   /** Is thrown after the items that were read, so that it keeps none of them back. */
   error?: unknown;
   /** Returns the next items, which may be none. */
@@ -60,6 +61,9 @@ export function streamOf<T>(source: Source<T>, signal: AbortSignal | undefined):
   const stream: Stream<T> = {
     get position() {
       return source.position ?? null;
+    },
+    get unmatched_from_uids() {
+      return source.unmatchedUsers ?? null;
     },
     close: () => control.abort(),
     next: () => inTurn(source, "next", next),
@@ -160,6 +164,7 @@ export class Reversed<T> implements Source<T> {
 
 export class Export implements Source<ExportedMessage> {
   isDone = false;
+  unmatchedUsers?: string[];
   private cursor?: string;
 
   constructor(private readonly net: Transport, private readonly selector: Members) {}
@@ -177,7 +182,7 @@ export class Export implements Source<ExportedMessage> {
     const last = lines[lines.length - 1];
     this.isDone = "done" in last;
     this.cursor = last.cursor;
-    if (this.isDone) lines.pop();
+    if (this.isDone) this.unmatchedUsers = lines.pop().unmatched_from_uids;
     return lines.map(({ cursor: _, ...line }) => ({ ...messageOf(line), channel: nameOf(line) }));
   }
 }

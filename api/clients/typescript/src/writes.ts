@@ -187,14 +187,18 @@ async function beginJobs(net: Transport, users: Users, options: EraseOptions, er
   return { ...begun, salt: salt ?? begun.salt };
 }
 
+function jobOf(begun: Json): StartedJob {
+  const { id, salt, unmatched_from_uids } = begun;
+  return unmatched_from_uids === undefined ? { job_id: id, salt } : { job_id: id, salt, unmatched_from_uids };
+}
+
 export async function startJob(
   net: Transport,
   users: Users,
   options: JobOptions,
   erase?: boolean,
 ): Promise<StartedJob> {
-  const { id, salt } = await beginJobs(net, users, options, erase);
-  return { job_id: id, salt };
+  return jobOf(await beginJobs(net, users, options, erase));
 }
 
 /** Reads a delete or a job, until it has reached the state `waitFor` or the time `wait` has passed. */
@@ -278,14 +282,15 @@ async function confirmedCertificate(net: Transport, jobId: string, end: number, 
 
 export async function erase(net: Transport, users: Users, options: EraseOptions, wait: number): Promise<Erasure> {
   const end = now() + wait;
-  const { id, salt, own_channels_job_id } = await beginJobs(net, users, options, true);
+  const begun = await beginJobs(net, users, options, true);
+  const { id, salt, own_channels_job_id } = begun;
   try {
     const text = await confirmedCertificate(net, id, end, options.signal);
-    if (!("ownPrefix" in options)) return { job_id: id, salt, certificate: text };
+    if (!("ownPrefix" in options)) return { ...jobOf(begun), certificate: text };
 
     const own = await confirmedCertificate(net, own_channels_job_id, end, options.signal);
     const proof = `{"format":"lethe-case-certificate-1","user":${text},"own_channels":${own}}\n`;
-    return { job_id: id, salt, certificate: proof, own_channels_job_id };
+    return { ...jobOf(begun), certificate: proof, own_channels_job_id };
   } catch (error) {
     if (error instanceof Held || error instanceof Incomplete) throw error;
     if (!(error instanceof LetheError) && !options.signal?.aborted) throw error;
