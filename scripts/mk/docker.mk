@@ -26,5 +26,5 @@ docker-demo-check:
 kubernetes-check: ## decode conf/kubernetes with the types of Kubernetes; skipped without Go
 	$(Q)$(RUN_SUITE).system.kubernetes.run
 
-ops-check: all $(BUILD)/next/bin/lethed ## test scripts/ops and lethectl with three local nodes (T=word)
-	$(Q)$(RUN_SUITE).system.ops.run $(T)
+ops-check: all $(BUILD)/next/bin/lethed ## test scripts/ops and lethectl with three local nodes (T=word FULL=1)
+	$(Q)FULL=$(FULL) $(RUN_SUITE).system.ops.run $(T)

@@ -28,6 +28,7 @@ soak-suites: ## run the random tests of units, the API and the clients for longe
 	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: $(ASAN) -j$(JOBS) sanitized-programs" \
 	    --then "fuzz-live LIVE_SECONDS=60" generated-check move-check "clients-check FULL=1" kubernetes-check \
 	       "prosody-check $(SOAK_SEED) FULL=1" "prosody-histories $(SOAK_SEED) SEEDS=20" \
+	       "ops-check FULL=1" "recovery-check FULL=1" \
 	    -- "fuzz-api REQUESTS=100000 $(SOAK_SEED)" "nice: unit ROUNDS=3"
 
 soak-address: ## run the cluster tests of CI with the sanitizers for addresses and undefined behaviour

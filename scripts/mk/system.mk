@@ -29,8 +29,8 @@ year: ## live a year of a cluster with everything on, in about 20 minutes (SEED=
 	$(Q)$(RUN_SUITE).system.year.run $(CLUSTER_SEED) $(if $(DAYS),--days $(DAYS))
 
 .PHONY: recovery-check
-recovery-check: all $(BUILD)/tools/hosts.so ## follow the guides for backups, restores and wrong deletes; S3 needs Go (T=name)
-	$(Q)$(RUN_SUITE).system.recovery.run $(T)
+recovery-check: all $(BUILD)/tools/hosts.so ## follow the guides for backups, restores and wrong deletes; S3 needs Go (T=name FULL=1)
+	$(Q)FULL=$(FULL) $(RUN_SUITE).system.recovery.run $(T)
 
 .PHONY: move-check
 move-check: all ## move 200,000 messages of a running chat as docs/guides/move.md says; skipped without PostgreSQL

@@ -142,12 +142,12 @@ get_from() {
         ops_status=0
 }
 
-# get PATH: tries the servers in turn until one replies with 2xx; skips those that cannot be
+# get PATH [HEADER]: tries the servers in turn until one replies with 2xx; skips those that cannot be
 # reached or reply with 503. Exits with the problem on any other reply.
 get() {
     ops_refusal=
     for one in $(server_list); do
-        get_from "$one" "$1"
+        get_from "$one" "$@"
         case $ops_status in
         2*) return 0 ;;
         0) ;;

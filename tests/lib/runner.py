@@ -11,8 +11,11 @@ from .checks import Failure, MissingTool, Skip
 
 
 def tests_in(namespace, prefix=""):
-    """{name: function} of the functions test_* in the variables of a module, in their order."""
-    return {prefix + name: test for name, test in namespace.items() if name.startswith("test_")}
+    """{name: function} of the functions test_* in the variables of a module, in their order. Those that end in _nightly
+    need FULL=1."""
+    tests = {prefix + name: test for name, test in namespace.items() if name.startswith("test_")}
+    is_full = os.environ.get("FULL") == "1"
+    return {name: test for name, test in tests.items() if is_full or not name.endswith("_nightly")}
 
 
 def shorten(text, lines=20, width=200):

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests scripts/ops/backup with a folder and with a remote of rclone, through failures, overlaps and wrong clocks.
-run.py runs these tests. tests/system/recovery has those with S3."""
+run.py runs these tests. remotes.py has those with S3."""
 import contextlib
 import datetime
 import http.server
@@ -11,23 +11,11 @@ import shutil
 import tempfile
 import threading
 
-from tests.lib import (
-    BIN,
-    LETHECTL,
-    LETHED,
-    PATIENCE,
-    ROOT,
-    Cluster,
-    MissingTool,
-    Node,
-    background,
-    check,
-    equal,
-    run,
-    wait_until,
-)
+from tests.lib import (BIN, LETHECTL, LETHED, PATIENCE, ROOT, Cluster, MissingTool, Node, background, check, equal, run,
+                       wait_until)
 
 SCRIPT = os.path.join(ROOT, "scripts", "ops", "backup")
+RETENTION = pathlib.Path(ROOT, "scripts", "ops", "lib-retention.sh")
 BEGIN = datetime.datetime(2030, 1, 1)
 ROOM = "/v1/channels/2/room"
 DOWNLOAD = '"backup "*--server*--quiet'  # the arguments of lethectl for a backup of either kind
@@ -36,6 +24,10 @@ FULL_DOWNLOAD = '"backup --server"*'
 
 def files_in(folder):
     return {path.name: path.read_bytes() for path in folder.iterdir() if not path.name.endswith(".lock")}
+
+
+def identities_in(folder):
+    return [path.name for path in folder.glob(".place-*")]
 
 
 @contextlib.contextmanager
@@ -275,7 +267,7 @@ def replace(site):
         equal(files_in(site.place), before)
 
         site.save(*flags, "--yes")
-        equal(set(files_in(site.place)) & set(before), {"mine.full"})
+        equal(set(files_in(site.place)) & set(before), {"mine.full", *identities_in(site.place)})
         site.save("--server", other.servers())
     site.save(error="has backups of the cluster")
 
@@ -358,20 +350,33 @@ def overtaken(site):
 
 
 def test_another_place_releases_nothing():
-    """a restore from the schedule's place would show the message"""
+    """a place is known by what is in it, not by its path; --replace moves the schedule"""
     with new_site(is_remote=False) as site:
-        site.send("first")
+        for text in ("first", "second", "stays"):
+            site.send(text)
         site.save()
-        erasure, extra = site.erase(1), site.folder / "extra"
-        extra.mkdir()
-        site.environment["BACKUP_PLACE"] = str(extra)
-        check("end-schedule" in site.run("save"), "the first run in another place says nothing")
-        site.save()
-        check(list(extra.glob("*.diff")) and not site.is_saved(erasure), "a copy elsewhere has released the erasure")
+        erasure, moved = site.erase(1), site.place.rename(site.folder / "moved")
+        site.place.mkdir()  # as on another machine, or if a disk is not mounted
+        for _ in range(2):
+            check("another place" in site.run("save"), "a run in another place says nothing")
+        check(site.names(".diff") and not site.is_saved(erasure), "a copy elsewhere has released the erasure")
 
-        site.environment["BACKUP_PLACE"] = str(extra / ".." / "place")
+        # Two machines that begin at the same time make two identities.
+        (moved / f".place-{'0' * 32}").touch()
+        site.environment["BACKUP_PLACE"] = str(moved)
         site.save("--if-due")
-        check(site.is_saved(erasure), "another spelling of the folder does not count")
+        check(site.is_saved(erasure), "another path of the place does not count")
+
+        site.environment["BACKUP_PLACE"] = str(site.place)
+        with site.paused(FULL_DOWNLOAD, "--replace", "--yes"):
+            erasure = site.erase(2)
+            site.environment["BACKUP_PLACE"] = str(moved)
+            site.save("--if-due")
+            check(site.is_saved(erasure), "the schedule has moved before the new place had a backup")
+        check("another place" in site.run("save"), "--replace has not moved the schedule")
+        site.environment["BACKUP_PLACE"] = str(site.place)
+        site.fetch()
+        equal(site.restored(), ["stays"])
 
 
 def test_nodes_without_schedules_are_saved():
@@ -385,18 +390,41 @@ def test_nodes_without_schedules_are_saved():
 
 
 def test_slow_run_of_another_machine():
-    """its differential backup is older than the one that has released the erasure, so fetch must not prefer it"""
+    """It has the later name, and ends last, but lacks the erasure that the other run has released."""
     with new_site(is_remote=True) as site:
         for text in ("first", "stays"):
             site.send(text)
         site.save()
-        with site.at(0, 4).paused("*--base*", "--if-due"):
+
+        # The slow run waits just before it commits, and is killed before it can make another backup.
+        gate = site.folder / "gate"
+        late = f'touch "{gate}.reached"; until [ -e "{gate}" ]; do sleep 0.05; done; real "$@"'
+        late = f'if [ -z "${{SLOW:-}}" ]; then real "$@"; else {late}; kill -KILL 0; fi'
+        environment = site.at(0, 5).environment | {"TMPDIR": str(site.folder), "SLOW": "1"}
+        with site.broken("rclone", "*moveto*", late), background([SCRIPT, "save"], **environment) as slow:
+            wait_until(gate.with_suffix(".reached").exists, PATIENCE, "the slow run has its download")
             erasure = site.erase(1)
             site.environment["XDG_STATE_HOME"] = str(site.folder / "other machine")
-            site.save("--if-due")
+            site.at(0, 4).save("--if-due")
             check(site.is_saved(erasure), "no backup was made for the erasure")
+            gate.touch()
+            slow.wait(240)
+        equal(len(site.names(".diff")), 2)
         site.fetch()
         equal(site.restored(), ["stays"])
+
+
+def test_a_backup_beside_another_releases_nothing():
+    """a later backup may have begun before its download, and would displace it"""
+    with new_site(is_remote=False) as site:
+        site.send("first")
+        site.save()
+        erasure = site.erase(1)
+        twin = 'real "$@" && case $2 in *.diff) cp "$2" "${2%-since-*}0-since-${2##*-}" ;; esac'
+        with site.broken("mv", "*.diff", twin):
+            site.save("--if-due", error="at the same time")
+        check(not site.is_saved(erasure), "the erasure is released")
+        equal([name[:8] for name in site.names(".diff")[-2:]], ["00000004"] * 2, "the newest backups")
 
 
 def test_saves_for_erasures():
@@ -404,7 +432,7 @@ def test_saves_for_erasures():
         saves_for_erasures(site)
 
 
-test_overtaken_in_a_folder, test_overtaken_at_a_remote = in_both_places(overtaken)
+test_overtaken_in_a_folder, test_overtaken_at_a_remote_nightly = in_both_places(overtaken)
 
 
 def older_backup(site):
@@ -441,16 +469,16 @@ def older_backup(site):
     check("may know the latest erasures" in refusal(), "the newest backup is skipped")
 
 
-test_older_backup_in_a_folder, test_older_backup_at_a_remote = in_both_places(older_backup)
-test_full_is_due_in_a_folder, test_full_is_due_at_a_remote = in_both_places(full_is_due)
-test_trouble_in_a_folder, test_trouble_at_a_remote = in_both_places(live_through_trouble)
-test_replace_in_a_folder, test_replace_at_a_remote = in_both_places(replace)
-test_damaged_newest_in_a_folder, test_damaged_newest_at_a_remote = in_both_places(damaged_newest)
+test_older_backup_in_a_folder, test_older_backup_at_a_remote_nightly = in_both_places(older_backup)
+test_full_is_due_in_a_folder, test_full_is_due_at_a_remote_nightly = in_both_places(full_is_due)
+test_trouble_in_a_folder, test_trouble_at_a_remote_nightly = in_both_places(live_through_trouble)
+test_replace_in_a_folder, test_replace_at_a_remote_nightly = in_both_places(replace)
+test_damaged_newest_in_a_folder, test_damaged_newest_at_a_remote_nightly = in_both_places(damaged_newest)
 
 
 def test_rule():
     """each mistake of the last two days has a backup from the hour before it, and the full backup under that"""
-    rule = re.search(r"(?ms)^unneeded_backups\(\) \{.*?^\}$", pathlib.Path(SCRIPT).read_text(encoding="utf-8"))[0]
+    rule = re.search(r"(?ms)^unneeded_backups\(\) \{.*?^\}$", RETENTION.read_text(encoding="utf-8"))[0]
     kept, times, base = [], {}, None
     for number in range(1, 10 * 48):
         now = BEGIN + datetime.timedelta(minutes=30 * number)
@@ -472,14 +500,15 @@ def test_rule():
 # ---- remotes ---------------------------------------------------------------------------------------
 
 
-def test_failed_sends():
+def test_failed_sends_nightly():
     """if any part of the pipe fails or loses data, no backup counts, and none goes"""
     with new_site(is_remote=True) as site:
         site.save()
         site.save()
         before, recorded_at = files_in(site.place), site.recorded_at()
         for name, content in before.items():
-            check(name.endswith(".manifest") or content.startswith(b"age-encryption.org/v1\n"), f"{name} is readable")
+            is_public = name.endswith(".manifest") or name in identities_in(site.place)
+            check(is_public or content.startswith(b"age-encryption.org/v1\n"), f"{name} is readable")
 
         for program, pattern, instead in (
             ("lethectl", DOWNLOAD, 'real "$@"; exit 1'),
@@ -503,16 +532,26 @@ def test_failed_fetches():
         site.fetch("--before", "2029-12-31", error="has no full backup from before")
         with site.broken("rclone", "*cat*.full.age", 'real "$@" | head -c 100; exit 1'):
             site.fetch(error="cannot read")
+        for program, pattern, instead in (
+            ("rclone", "*cat*.key.age", "exit 0"),  # the file has just been removed
+            ("tee", "-p*", 'real -p "$2" /dev/full'),
+            ("age", "--decrypt*", "kill -KILL $$"),
+            ("lethectl", "*verify*", "cat >/dev/null; kill -KILL $$"),
+        ):
+            with site.broken(program, pattern, instead):
+                check("is damaged" not in site.fetch(error="backup: cannot"), f"a failure of {program} is damage")
         site.run("fetch", site.sources, "--identity", site.identity, "--before", "2031-01-01", error="a new folder")
         site.run("fetch", site.place, "--identity", site.identity, error="is a place of backups")
         site.run("fetch", site.sources, "--identity", site.identity)
 
         site.identity.unlink()
         run(["age-keygen", "-o", site.identity])
-        site.fetch(error="is the wrong private key")
+        check("is damaged" not in site.fetch(error="is the wrong private key"), "a wrong key counts as damage")
+        site.identity.write_text("no key")
+        site.fetch(error="has no private key")
 
 
-def test_locked_place():
+def test_locked_place_nightly():
     """a key must go, and a copy may stay until its lock ends"""
     with new_site(is_remote=True) as site:
         locked = site.folder / "locked"

@@ -41,6 +41,8 @@ has_all() {
         share/fish/vendor_completions.d/lethectl.fish share/lethe/lethe.yaml share/lethe/lethe.rules.yml \
         share/lethe/prometheus.yml share/lethe/lethe.json share/lethe/ops/rolling-restart share/lethe/ops/lib.sh \
         share/lethe/ops/backup share/lethe/ops/restore share/lethe/ops/merge-exports \
+        share/lethe/ops/lib-place.sh share/lethe/ops/lib-retention.sh share/lethe/ops/lib-save.sh \
+        share/lethe/ops/lib-fetch.sh \
         share/lethe/convert-export share/lethe/make-certs \
         share/doc/lethe/README.md share/doc/lethe/docs/guides/install.md share/doc/lethe/api/openapi.yaml \
         share/doc/lethe/LICENSE lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf; do
