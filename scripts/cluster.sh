@@ -171,7 +171,17 @@ up)
     case ${1:-3} in
     *[!0-9]* | 0) usage ;;
     esac
-    echo "${1:-3}" >"$dir/count"
+    # wipe removes what the count names, so it must cover all nodes of this script, and no other files.
+    if [ ! -e "$dir/count" ]; then
+        for n in $(seq "${1:-3}"); do
+            for name in "$n" "$n.log" "$n.pid"; do
+                [ ! -e "$dir/$name" ] || die "$dir/$name was not made by this script: set CLUSTER_DIR to a new folder"
+            done
+        done
+    elif [ "$(count)" != "${1:-$(count)}" ]; then
+        die "the cluster has $(count) nodes: run 'cluster.sh wipe' first"
+    fi
+    [ -e "$dir/count" ] || echo "${1:-3}" >"$dir/count"
     each check_ports
     each start
     if ! (each wait_ready && check_started); then
@@ -208,6 +218,7 @@ stop)
     ;;
 start)
     is_node "${1:-}"
+    [ -e "$dir/count" ] || die "there is no cluster in $dir: run 'cluster.sh up'"
     check_ports "$1"
     start "$1"
     wait_ready "$1"
@@ -229,12 +240,14 @@ logs)
     cat "$dir/$1.log"
     ;;
 wipe)
+    [ -e "$dir/count" ] || exit 0 # this script has made nothing here
     each stop
     n=1
     while [ "$n" -le "$(count)" ]; do
-        rm -rf "${dir:?}/$n" "$dir/$n.log"
+        rm -rf "${dir:?}/$n" "$dir/$n.log" "$dir/$n.pid"
         n=$((n + 1))
     done
+    rm "$dir/count"
     ;;
 *) usage ;;
 esac

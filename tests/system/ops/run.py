@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests scripts/ops and scripts/cluster.sh with three nodes, and with a server that has scripted replies; then lethectl
-(ctl.py), the data of the demo (demo.py), and the scripts for backups (backups.py, merge_exports.py). The arguments
-select tests by a part of their name."""
+(ctl.py), the data of the demo (demo.py), and the scripts for backups (backups.py, remotes.py, restores.py,
+merge_exports.py). The arguments select tests by a part of their name."""
 import contextlib
 import http.server
 import json
@@ -16,26 +16,10 @@ import sys
 import tempfile
 import threading
 
-from tests.lib import (
-    LETHE_BENCH,
-    LETHECTL,
-    LETHED,
-    NEXT,
-    NO_REPLY,
-    ROOT,
-    STEADY,
-    Daemon,
-    Failure,
-    Runner,
-    TemporaryCluster,
-    ask,
-    check,
-    run,
-    tests_in,
-    wait_until,
-)
+from tests.lib import (LETHE_BENCH, LETHECTL, LETHED, NEXT, NO_REPLY, ROOT, STEADY, Daemon, Failure, Runner,
+                       TemporaryCluster, ask, check, run, tests_in, wait_until)
 
-from . import backups, ctl, demo, merge_exports
+from . import backups, ctl, demo, merge_exports, remotes, restores
 from .script_cluster import SCRIPT, ScriptCluster
 
 OPS = os.path.join(ROOT, "scripts", "ops")
@@ -332,6 +316,23 @@ def test_failed_up_leaves_nothing_running():
             check(text.count("not running") == 3, text)
 
 
+def test_the_local_cluster_wipes_only_its_own():
+    with ScriptCluster(0) as cluster:
+        other = pathlib.Path(cluster.directory, "2")
+        other.mkdir()
+        check("was not made by this script" in cluster.sh("up", may_fail=True)[2], "up takes the folder")
+        cluster.sh("wipe")
+        other.rmdir()
+        pathlib.Path(cluster.directory, "count").write_text("3\n")
+        check("has 3 nodes" in cluster.sh("up", 1, may_fail=True)[2], "wipe would overlook two nodes")
+
+
+def test_no_nodes_are_no_restart():
+    with Scripted(nodes_at()) as server:
+        code, _, err = ops("rolling-restart", "--command", "true", server=server.name)
+    check(code == 1 and "no nodes" in err, f"{code} {err}")
+
+
 def test_the_local_cluster_ignores_a_proxy():
     with ScriptCluster(0) as cluster, Scripted(*[(502, "")] * 9) as proxy:
         cluster.environment |= {"http_proxy": proxy.name, "no_proxy": "", "NO_PROXY": ""}
@@ -539,4 +540,6 @@ if __name__ == "__main__":
     runner.run_all(tests_in(vars(ctl), "ctl."), steady_cluster)
     runner.run_all(tests_in(vars(demo), "demo."), contextlib.nullcontext)
     runner.run_all(tests_in(vars(merge_exports), "merge_exports."), contextlib.nullcontext)
-    sys.exit(runner.run_all(tests_in(vars(backups), "backups."), contextlib.nullcontext).finish())
+    runner.run_all(tests_in(vars(backups), "backups."), contextlib.nullcontext)
+    runner.run_all(tests_in(vars(remotes), "remotes."), remotes.s3_site)
+    sys.exit(runner.run_all(tests_in(vars(restores), "restores."), contextlib.nullcontext).finish())
