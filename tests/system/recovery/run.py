@@ -204,6 +204,7 @@ def test_restore_from_s3():
         chat.run_cron()
         equal(site.as_you("rclone -q lsf s3:").split(), ["lethe-backups/"], "the buckets")
         old_files = site.as_you("rclone -q lsf s3:lethe-backups").split()
+        old_files = [name for name in old_files if not name.startswith(".place-")]
         site.as_you("rclone -q copy s3:lethe-backups bucket")
         equal(found_in(site.path("bucket"), [text for _, text in chat.seen()["team"]]), [], "readable messages")
 
@@ -258,7 +259,7 @@ def test_restore_from_the_last_node():
         check_result(chat)
 
 
-def test_restore_again_with_a_node_that_returns():
+def test_restore_again_with_a_node_that_returns_nightly():
     """No backup knows the last delete, but a node does, whose disk returns late. The second attempt is in parts."""
     with new_chat() as chat:
         site, late = chat.site, chat.site.nodes[2]
@@ -300,8 +301,9 @@ def test_interrupted_move_to_another_file_system():
         real_cp = shutil.which("cp")
         for program, script in (
             ("cp", f'[ "$1" != -al ] && {real_cp} "$@" && rm -r "$3/log"; exit 1'),
-            ("sync", "exit 1"),
-            ("mv", f'[ "$1" != -T ] && {shutil.which("mv")} "$@"'),
+            ("cp", f'[ "$1" != -al ] && {real_cp} "$@" && rm -r "$3/log"'),
+            ("sync", '[ "$1" != -f ]'),
+            ("mv", f'[ "${{2##*/}}" != part ] && {shutil.which("mv")} "$@"'),
         ):
             stand_in = pathlib.Path(site.stand_ins, program)
             stand_in.write_text(f"#!/bin/sh\n{script}\n")
@@ -312,7 +314,7 @@ def test_interrupted_move_to_another_file_system():
         equal(chat.stored(), chat.seen())
 
 
-def test_restore_over_an_empty_cluster():
+def test_restore_over_an_empty_cluster_nightly():
     """All nodes have started empty, and formed a cluster. It displaces no backup or old data, and is not restored."""
     with new_chat() as chat:
         site = chat.site
@@ -335,18 +337,19 @@ def test_restore_over_an_empty_cluster():
 # ---- wrong-delete.md -------------------------------------------------------------------------------
 
 
-def make_mistake(chat, rooms):
+def make_mistake(chat, rooms, first_seq=1):
     """A program empties the rooms, between deletes, edits and erasures that must stay. Afterwards chat.rooms has what
-    the guide must bring back. Returns the replacements for the guide."""
+    the guide must bring back. Returns the replacements for the guide. first_seq: the next seq of the rooms."""
     site = chat.site
     for room in (*rooms, "sales", "project"):
         for sender in ("bob", "ann", "bob", "bob", "dora", "bob"):
             chat.send(room, sender)
-    chat.edit(rooms[0], 4)
+    first = {"sales": 1, "project": 1} | dict.fromkeys(rooms, first_seq)
+    chat.edit(rooms[0], first_seq + 3)
     chat.send("dm-ann", "ann")
     site.as_you("lethectl hold set lifted --channel-prefix sales --reason court")
     site.follow("back-up.md", without="### S3")
-    lost = {room: [3] for room in rooms}  # edited after the backup
+    lost = {room: [first_seq + 2] for room in rooms}  # edited after the backup
     for room in rooms:
         chat.send(room)
     chat.run_cron()
@@ -356,8 +359,8 @@ def make_mistake(chat, rooms):
 
     site.as_you("lethectl hold lift lifted --reason settled --yes")
     for room in (*rooms, "sales", "project"):
-        chat.delete(room, 1)
-        chat.edit(room, 3)
+        chat.delete(room, first[room])
+        chat.edit(room, first[room] + 2)
     chat.erase("dora")
     for room in rooms:
         lost[room].append(chat.send(room))
@@ -385,11 +388,27 @@ def make_mistake(chat, rooms):
 
 
 def test_wrong_delete_in_some_rooms():
-    """the other rooms are in use all the time"""
+    """The other rooms are in use all the time. The room overrides a rule, and gets a hold after the mistake."""
     with new_chat() as chat:
+        site = chat.site
+        site.as_you(
+            """lethectl retention limit 2/team --max-age 36500d --override-rules
+            lethectl retention set short --channel-prefix team --max-age 90d --yes
+            echo '{"payload":"old","from_uid":"bob","timestamp":1460000000000}' | lethectl import --channel 2/team"""
+        )
+        chat.rooms["team"] = {1: ("bob", "old")}
         with chat.traffic("support", "random"):
-            chat.site.follow("wrong-delete.md", make_mistake(chat, ["team"]), without="### B. Much of the cluster")
-            chat.site.as_you("lethectl delete 2/team --all --yes")
+            replaced = make_mistake(chat, ["team"], first_seq=2)
+            site.as_you("lethectl hold set case --channel-id team --reason court")
+            with site.guide("wrong-delete.md", replaced, without="### B. Much of the cluster") as step:
+                output = "".join(map(step, range(5)))
+            check("would expire" not in output, output)
+            limits = chat.ask("GET", "/v1/channels/2/team-restored/retention")
+            equal([limits[name] for name in ("max_age", "override_rules", "held")], ["36500d", True, True])
+            site.as_you(
+                """for hold in case case-2; do lethectl hold lift $hold --reason settled --yes; done
+                lethectl delete 2/team --all --yes"""
+            )
         chat.rooms["team-restored"] = chat.rooms.pop("team")
         equal(chat.stored(), chat.seen())
 

@@ -306,6 +306,7 @@ def wrong_delete(life):
         "2030-01-31 14:20 UTC": began,
         "--operator cleanup --since -2d -o ndjson": f"{room.channel} -o ndjson | grep '\"{mistake}\"'",
         "export 2/team": f"export {room.channel}",
+        "lethectl import settings.ndjson --channel 2/team-restored": "true",
         "lethectl import merged.ndjson --channel 2/team-restored": "mkdir result && mv merged.ndjson result",
         ":5002": f":{free_port()}",
     }
