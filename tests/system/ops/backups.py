@@ -11,8 +11,21 @@ import shutil
 import tempfile
 import threading
 
-from tests.lib import (BIN, LETHECTL, LETHED, PATIENCE, ROOT, Cluster, MissingTool, Node, background, check, equal, run,
-                       wait_until)
+from tests.lib import (
+    BIN,
+    LETHECTL,
+    LETHED,
+    PATIENCE,
+    ROOT,
+    Cluster,
+    MissingTool,
+    Node,
+    background,
+    check,
+    equal,
+    run,
+    wait_until,
+)
 
 SCRIPT = os.path.join(ROOT, "scripts", "ops", "backup")
 RETENTION = pathlib.Path(ROOT, "scripts", "ops", "lib-retention.sh")
@@ -460,7 +473,7 @@ def older_backup(site):
     equal(site.restored(), ["returns"])
     equal(site.restored("--with-erased"), ["returns", "erased first", "erased last"])
 
-    with site.broken("lethectl", '"backup verify "*.full\\ *', 'kill -TERM "$PPID"'):
+    with site.broken("jq", '*"--arg name "*.full\\ *', 'kill -TERM "$PPID"'):
         site.fetch(*before, error="")
     check("has not finished" in refusal(), "an interrupted fetch is restored")
 

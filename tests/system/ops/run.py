@@ -16,8 +16,24 @@ import sys
 import tempfile
 import threading
 
-from tests.lib import (LETHE_BENCH, LETHECTL, LETHED, NEXT, NO_REPLY, ROOT, STEADY, Daemon, Failure, Runner,
-                       TemporaryCluster, ask, check, run, tests_in, wait_until)
+from tests.lib import (
+    LETHE_BENCH,
+    LETHECTL,
+    LETHED,
+    NEXT,
+    NO_REPLY,
+    ROOT,
+    STEADY,
+    Daemon,
+    Failure,
+    Runner,
+    TemporaryCluster,
+    ask,
+    check,
+    run,
+    tests_in,
+    wait_until,
+)
 
 from . import backups, ctl, demo, merge_exports, remotes, restores
 from .script_cluster import SCRIPT, ScriptCluster
