@@ -32,7 +32,7 @@ jobs:
           - { command: make soak-cluster }
           - { command: make soak-sim }
           - { command: make soak-mutants }
-          - { command: make soak-suites, groups: ci go }
+          - { command: make soak-suites, groups: ci go postgresql }
           - { command: make soak-address }
           - { command: make soak-thread }
           # Five minutes for each fuzzer.

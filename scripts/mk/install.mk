@@ -14,10 +14,12 @@ INSTALL_SHARE = $(DESTDIR)$(PREFIX)/share
 INSTALL_CONFIG = $(DESTDIR)$(SYSCONFDIR)/lethe/lethe.yaml
 
 INSTALL_PROGRAMS := lethed lethectl
+# move-rooms finds these Python packages beside itself.
+INSTALL_PYTHON := scripts/mover api/clients/python/lethe
 INSTALL_OPS := $(filter-out %.md,$(wildcard scripts/ops/*))
 # They keep their folders, so that the links between them work.
 INSTALL_DOCS := LICENSE api/openapi.yaml scripts/ops/README.md $(wildcard *.md api/clients/*/*.md conf/*/*.md) \
-                $(wildcard docs/*.md docs/*/*.md docs/*/*/*.md docs/images/* docs/examples/*.py docs/examples/*.sh)
+                $(wildcard docs/*.md docs/*/*.md docs/*/*/*.md docs/images/* docs/examples/*.py)
 INSTALL_MAN = $(foreach page,$(notdir $(MAN_PAGES)),man/man$(patsubst .%,%,$(suffix $(page)))/$(page))
 INSTALL_SAMPLES := conf/lethe.yaml conf/prometheus/lethe.rules.yml conf/prometheus/prometheus.yml conf/grafana/lethe.json
 
@@ -44,7 +46,9 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 	set -e; for file in $(COMPLETIONS); do \
 	    install -D -m 644 conf/completion/$${file##*/} $(INSTALL_SHARE)/$$file; done
 	install -D -m 644 -t $(INSTALL_SHARE)/lethe $(INSTALL_SAMPLES)
-	install -m 755 scripts/convert-export scripts/make-certs $(INSTALL_SHARE)/lethe
+	install -m 755 scripts/convert-export scripts/make-certs scripts/move-rooms $(INSTALL_SHARE)/lethe
+	set -e; for folder in $(INSTALL_PYTHON); do \
+	    install -D -m 644 -t $(INSTALL_SHARE)/lethe/$${folder##*/} $$folder/*.py; done
 	install -D -m 755 -t $(INSTALL_SHARE)/lethe/ops $(INSTALL_OPS)
 	set -e; for file in $(INSTALL_DOCS); do install -D -m 644 $$file $(INSTALL_SHARE)/doc/lethe/$$file; done
 	$(call relocate,$(INSTALL_SHARE),$(PREFIX))
@@ -58,9 +62,9 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 
 uninstall: $(BUILD)/install/lethe.yaml ## remove installed files, but not data and changed configuration
 	rm -f $(INSTALL_PROGRAMS:%=$(INSTALL_BIN)/%) $(INSTALL_MAN:%=$(INSTALL_SHARE)/%) $(COMPLETIONS:%=$(INSTALL_SHARE)/%)
-	rm -f $(foreach file,$(INSTALL_SAMPLES) convert-export make-certs,$(INSTALL_SHARE)/lethe/$(notdir $(file)))
+	rm -f $(foreach file,$(INSTALL_SAMPLES) convert-export make-certs move-rooms,$(INSTALL_SHARE)/lethe/$(notdir $(file)))
 	rm -f $(foreach file,$(INSTALL_OPS),$(INSTALL_SHARE)/lethe/ops/$(notdir $(file)))
-	rm -rf $(INSTALL_SHARE)/doc/lethe
+	rm -rf $(INSTALL_SHARE)/doc/lethe $(addprefix $(INSTALL_SHARE)/lethe/,$(notdir $(INSTALL_PYTHON)))
 	rm -f $(DESTDIR)$(UNITDIR)/lethed.service $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	if cmp -s $(BUILD)/install/lethe.yaml $(INSTALL_CONFIG); then rm -f $(INSTALL_CONFIG); fi
 	-rmdir $(INSTALL_SHARE)/lethe/ops $(INSTALL_SHARE)/lethe

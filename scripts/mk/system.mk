@@ -33,8 +33,9 @@ recovery-check: all $(BUILD)/tools/hosts.so ## follow the guides for backups, re
 	$(Q)FULL=$(FULL) $(RUN_SUITE).system.recovery.run $(T)
 
 .PHONY: move-check
-move-check: all ## move 200,000 messages of a running chat as docs/guides/move.md says; skipped without PostgreSQL
-	$(Q)$(RUN_SUITE).system.move.run
+move-check: PYTHON := $(or $(wildcard /usr/bin/python3),$(PYTHON))
+move-check: all ## move running chats as docs/guides/move.md says; skipped without PostgreSQL (T=name)
+	$(Q)$(RUN_SUITE).system.move.run $(T)
 
 .PHONY: files-check
 files-check: all ## test the sealed files of both clients (T=name)

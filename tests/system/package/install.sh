@@ -43,7 +43,8 @@ has_all() {
         share/lethe/ops/backup share/lethe/ops/restore share/lethe/ops/merge-exports \
         share/lethe/ops/lib-place.sh share/lethe/ops/lib-retention.sh share/lethe/ops/lib-save.sh \
         share/lethe/ops/lib-fetch.sh \
-        share/lethe/convert-export share/lethe/make-certs \
+        share/lethe/convert-export share/lethe/make-certs share/lethe/move-rooms \
+        share/lethe/mover/commands.py share/lethe/lethe/client.py \
         share/doc/lethe/README.md share/doc/lethe/docs/guides/install.md share/doc/lethe/api/openapi.yaml \
         share/doc/lethe/LICENSE lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf; do
         [ -s "$root/opt/lethe/$file" ] || { echo "no $file" && return 1; }
@@ -256,6 +257,12 @@ if [ "${CI:-}" = true ] || command -v systemd-analyze >/dev/null 2>&1; then
     run "systemd accepts the unit" unit_verifies
 else
     echo "SKIP systemd-analyze verify: no systemd-analyze"
+    skipped=$((skipped + 1))
+fi
+if [ "${CI:-}" = true ] || /usr/bin/python3 -c 'import httpx, psycopg' 2>/dev/null; then
+    run "move-rooms finds its code" "$root/opt/lethe/share/lethe/move-rooms" --help
+else
+    echo "SKIP move-rooms: no psycopg or httpx"
     skipped=$((skipped + 1))
 fi
 run "a changed configuration is kept" keeps_a_changed_configuration

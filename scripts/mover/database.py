@@ -1,0 +1,217 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PostgreSQL: the user's view, and the tables of the move.
+
+Nothing outlives a transaction: no setting, lock, cursor or prepared statement. So a pooler such as PgBouncer may give
+each transaction another connection.
+"""
+import contextlib
+import itertools
+import time
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+import psycopg
+from psycopg import sql
+
+from .report import Refusal
+
+BODY_MAX = 2 * 2**20  # a larger body is not even read. Lethe takes 1 MiB, but does not count the blanks in JSON
+FETCH_ROWS = 200
+COLUMNS = ("room", "id", "position", "sender", "sent_at", "body")
+ENCODINGS = {"text": "utf8", "character varying": "utf8", "json": "json", "jsonb": "json", "bytea": "base64"}
+
+# Without row security, a query fails if a policy would hide rows from it. The last two settings free a locked room if
+# this program hangs or loses its network.
+SETTINGS = """
+SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+SET LOCAL row_security = off;
+SET LOCAL statement_timeout = 0;
+SET LOCAL cursor_tuple_fraction = 1;
+SET LOCAL lock_timeout = '10s';
+SET LOCAL idle_in_transaction_session_timeout = '30s';
+SET LOCAL tcp_user_timeout = '30s'
+"""
+
+# The advisory lock serves those who wait in turn. The row lock makes a transaction with an old snapshot (REPEATABLE
+# READ) fail, which would otherwise see the room in its former store.
+SCHEMA = """
+CREATE TABLE lethe_rooms (
+    room {room} PRIMARY KEY,
+    store text NOT NULL CHECK (store IN ('postgres', 'both', 'lethe')),
+    channel text UNIQUE,                        -- set while that channel was still unused
+    copy_after bigint,                          -- the channel's last seq before a copy that has not ended
+    old_channels text[] NOT NULL DEFAULT '{{}}',  -- former channels that still have copies of the messages,
+    old_ends bigint[] NOT NULL DEFAULT '{{}}'     -- and the last seqs of these copies
+);
+CREATE TABLE lethe_seqs (room {room}, id {id}, seq bigint NOT NULL, PRIMARY KEY (room, id));
+CREATE TABLE lethe_move (is_finished boolean NOT NULL);
+INSERT INTO lethe_move VALUES (false);
+
+CREATE FUNCTION lethe_lock({room}) RETURNS TABLE (store text, channel text)
+LANGUAGE sql VOLATILE SET search_path FROM CURRENT AS $$
+    SELECT pg_advisory_xact_lock(hashtextextended('lethe ' || $1::text, 0));
+    INSERT INTO lethe_rooms (room, store, channel)
+    SELECT $1, CASE WHEN is_finished THEN 'lethe' ELSE 'postgres' END, CASE WHEN is_finished THEN lethe_channel($1) END
+    FROM lethe_move ON CONFLICT (room) DO NOTHING;
+    SELECT store, channel FROM lethe_rooms WHERE room = $1 FOR UPDATE;
+$$
+"""
+
+MESSAGES = """
+SELECT id::text, sender::text,
+       CASE WHEN isfinite(sent_at) THEN floor(extract(epoch FROM sent_at) * 1000)::bigint END,
+       CASE WHEN isfinite({edited_at})
+            THEN floor(extract(epoch FROM greatest({edited_at}, sent_at)) * 1000)::bigint END,
+       CASE WHEN octet_length({body}) <= {body_max} THEN {body} END,
+       coalesce(octet_length({body}) > {body_max}, false),
+       num_nulls("position") = 0 AND "position" IS DISTINCT FROM lag("position") OVER (ORDER BY "position")
+FROM lethe_messages WHERE room = %s ORDER BY "position"
+"""
+
+ROOMS = """
+SELECT room::text, coalesce(store, (SELECT CASE WHEN is_finished THEN 'lethe' ELSE 'postgres' END FROM lethe_move)),
+       coalesce(channel, lethe_channel(room)), channel IS NOT NULL, coalesce(size, 0)
+FROM (SELECT room, count(*) AS size FROM lethe_messages {filter} GROUP BY room) sizes
+FULL JOIN (SELECT * FROM lethe_rooms {filter}) known USING (room) ORDER BY coalesce(sizes.room, known.room)
+"""
+
+
+class Row(NamedTuple):
+    """A message in PostgreSQL. Times are in milliseconds since 1970."""
+
+    id: str | None
+    sender: str | None
+    sent_at: int | None
+    edited_at: int | None
+    body: str | bytes | None
+    is_too_large: bool
+    has_own_position: bool
+
+
+class Room(NamedTuple):
+    """A room as it was when the command began."""
+
+    name: str
+    store: str
+    channel: str | None
+    owns_channel: bool
+    size: int
+
+
+class State(NamedTuple):
+    """A row of lethe_rooms."""
+
+    store: str
+    channel: str | None
+    copy_after: int | None
+    old_channels: list[str]
+    old_ends: list[int]
+
+
+class Database:
+    def __init__(self, connection: psycopg.Connection[tuple[Any, ...]]) -> None:
+        self.connection = connection
+        self._cursors, self._cursor_numbers, self._kept_alive = contextlib.ExitStack(), itertools.count(), 0.0
+        with self.transaction():
+            self.types = self._column_types()
+        self.encoding = ENCODINGS[self.types["body"]]
+        self._messages = sql.SQL(MESSAGES).format(
+            edited_at=sql.SQL("edited_at" if "edited_at" in self.types else "NULL::timestamptz"),
+            body=sql.SQL("body" if self.encoding == "base64" else "body::text"),
+            body_max=BODY_MAX,
+        )
+
+    @contextlib.contextmanager
+    def transaction(self) -> Iterator[None]:
+        with self.connection.transaction(), self._cursors:
+            self.connection.execute(SETTINGS)
+            yield
+
+    def keep_alive(self) -> None:
+        """Call it often during long work in a transaction, which PostgreSQL would otherwise end."""
+        if time.monotonic() - self._kept_alive > 1:
+            self.connection.execute("SELECT")
+            self._kept_alive = time.monotonic()
+
+    def _value(self, query: str, *values: object) -> Any:
+        return self.connection.execute(query, values).fetchall()[0][0]
+
+    def _stream(self, query: sql.Composed | str, *values: object) -> Iterator[tuple[Any, ...]]:
+        cursor = self._cursors.enter_context(self.connection.cursor(f"lethe_{next(self._cursor_numbers)}"))
+        cursor.itersize = FETCH_ROWS
+        return iter(cursor.execute(query, values))
+
+    def _column_types(self) -> dict[str, str]:
+        query = """SELECT attname, format_type(atttypid, -1) FROM pg_attribute
+                   WHERE attrelid = to_regclass('lethe_messages') AND attnum > 0 AND NOT attisdropped"""
+        types: dict[str, str] = {name: kind for name, kind in self.connection.execute(query)}
+        if not types:
+            raise Refusal(f"the database {self.connection.info.dbname} has no view lethe_messages")
+        if missing := [name for name in COLUMNS if name not in types]:
+            raise Refusal(f"the view lethe_messages lacks these columns: {', '.join(missing)}")
+        if unknown := [name for name in types if name not in (*COLUMNS, "edited_at")]:
+            raise Refusal(
+                f"these columns of lethe_messages would not move, so put them into body: {', '.join(unknown)}"
+            )
+        for name in ("sent_at", "edited_at"):
+            if name in types and types[name] != "timestamp with time zone":
+                raise Refusal(
+                    f"{name} of lethe_messages is {types[name]}, but must be timestamptz: "
+                    "convert it with AT TIME ZONE or to_timestamp()"
+                )
+        if types["body"] not in ENCODINGS:
+            raise Refusal(f"body of lethe_messages is {types['body']}, but must be text, json, jsonb or bytea")
+        return types
+
+    def is_set_up(self) -> bool:
+        return bool(self._value("SELECT to_regclass('lethe_move') IS NOT NULL"))
+
+    def set_up(self) -> None:
+        self.connection.execute(self._messages, [None])  # fails if it is not allowed, or if `position` has no order
+        self.connection.execute(sql.SQL(SCHEMA).format(room=sql.SQL(self.types["room"]), id=sql.SQL(self.types["id"])))
+
+    def has_messages(self) -> bool:
+        return bool(self._value("SELECT EXISTS (SELECT FROM lethe_messages)"))
+
+    def rooms(self, only: str | None) -> Iterator[Room]:
+        """Yields the rooms that have messages, and those that have ever been locked."""
+        query = sql.SQL(ROOMS).format(filter=sql.SQL("" if only is None else "WHERE room = %s"))
+        for values in self._stream(query, *([] if only is None else [only, only])):
+            if values[0] is None:
+                raise Refusal("lethe_messages has messages whose room is NULL")
+            yield Room(*values)
+
+    def messages(self, room: str) -> Iterator[Row]:
+        return (Row(*values) for values in self._stream(self._messages, room))
+
+    def lock(self, room: str) -> State:
+        """Stops the writes to a room until the transaction ends."""
+        self.connection.execute("SELECT FROM lethe_lock(%s)", [room])
+        query = "SELECT store, channel, copy_after, old_channels, old_ends FROM lethe_rooms WHERE room = %s"
+        return State(*self.connection.execute(query, [room]).fetchall()[0])
+
+    def save(self, room: str, state: State) -> None:
+        query = """UPDATE lethe_rooms SET (store, channel, copy_after, old_channels, old_ends) = (%s, %s, %s, %s, %s)
+                   WHERE room = %s"""
+        self.connection.execute(query, [*state, room])
+
+    def finish(self) -> None:
+        """From now on, a new room begins in Lethe. Returns when no transaction can still create one in PostgreSQL."""
+        self.connection.execute("SET LOCAL lock_timeout = '1s'")  # the writes of all rooms wait behind it
+        self.connection.execute("LOCK TABLE lethe_move; UPDATE lethe_move SET is_finished = true")
+
+    def seqs(self, room: str) -> Iterator[tuple[Any, ...]]:
+        return self._stream("SELECT id::text, seq FROM lethe_seqs WHERE room = %s", room)
+
+    def has_seq(self, room: str, message: str) -> bool:
+        return bool(self._value("SELECT EXISTS (SELECT FROM lethe_seqs WHERE room = %s AND id = %s)", room, message))
+
+    def save_seqs(self, room: str, seqs: Sequence[tuple[str, int]]) -> None:
+        query = sql.SQL(
+            """INSERT INTO lethe_seqs SELECT %s, id::{}, seq FROM unnest(%s::text[], %s::bigint[]) AS pairs (id, seq)
+               ON CONFLICT (room, id) DO UPDATE SET seq = excluded.seq"""
+        ).format(sql.SQL(self.types["id"]))
+        self.connection.execute(query, [room, [pair[0] for pair in seqs], [pair[1] for pair in seqs]])
+
+    def forget_seqs(self, room: str) -> None:
+        self.connection.execute("DELETE FROM lethe_seqs WHERE room = %s", [room])
