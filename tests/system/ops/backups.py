@@ -409,18 +409,33 @@ def test_slow_run_of_another_machine():
             site.send(text)
         site.save()
 
-        # The slow run waits just before it commits, and is killed before it can make another backup.
-        gate = site.folder / "gate"
-        late = f'touch "{gate}.reached"; until [ -e "{gate}" ]; do sleep 0.05; done; real "$@"'
-        late = f'if [ -z "${{SLOW:-}}" ]; then real "$@"; else {late}; kill -KILL 0; fi'
-        environment = site.at(0, 5).environment | {"TMPDIR": str(site.folder), "SLOW": "1"}
-        with site.broken("rclone", "*moveto*", late), background([SCRIPT, "save"], **environment) as slow:
-            wait_until(gate.with_suffix(".reached").exists, PATIENCE, "the slow run has its download")
+        def start(machine, hour):
+            own = {"TMPDIR": str(site.folder), "XDG_STATE_HOME": str(site.folder / machine), "GATE": machine}
+            return background([SCRIPT, "save"], **site.at(0, hour).environment | own)
+
+        def stop_at(step):
+            gate = f"{site.folder}/$GATE-{step}"
+            return f'touch "{gate}.reached"; until [ -e "{gate}" ]; do sleep 0.05; done'
+
+        def reach(gate):
+            wait_until((site.folder / f"{gate}.reached").exists, PATIENCE, gate)
+
+        # Both runs have looked at the place before either commits. The slow one is killed just after its commit.
+        with (
+            site.broken("lethectl", "*--base*", f'real "$@"; {stop_at("download")}'),
+            site.broken("rclone", "*moveto*", f'{stop_at("commit")}; real "$@"; [ "$GATE" = fast ] || kill -KILL 0'),
+            start("slow", 5) as slow,
+        ):
+            reach("slow-download")
             erasure = site.erase(1)
-            site.environment["XDG_STATE_HOME"] = str(site.folder / "other machine")
-            site.at(0, 4).save("--if-due")
+            with start("fast", 4) as fast:
+                for machine in ("fast", "slow"):
+                    (site.folder / f"{machine}-download").touch()
+                    reach(f"{machine}-commit")
+                (site.folder / "fast-commit").touch()
+                equal(fast.wait(240), 0)
             check(site.is_saved(erasure), "no backup was made for the erasure")
-            gate.touch()
+            (site.folder / "slow-commit").touch()
             slow.wait(240)
         equal(len(site.names(".diff")), 2)
         site.fetch()
