@@ -6,6 +6,7 @@
  * `now` is the configuration in use, and `next` the one that a start would read. */
 #include "restart.h"
 
+#include "base/address.h"
 #include "http/server/listen.h"
 #include "setup.h"
 #include "sys/log.h"
@@ -66,12 +67,6 @@ static void get_listen_options(const struct config *config, struct listen_option
     ret[2] = (struct listen_option){"cluster.listen", config->members_count > 0 ? config->cluster_listen : ""};
 }
 
-static unsigned long port_of(const char *address)
-{
-    const char *colon = strrchr(address, ':');
-    return colon == NULL ? 0 : strtoul(colon + 1, NULL, 10);
-}
-
 /* Checks that the node could listen on the address `wanted` after a restart, by listening on it for a moment. in_use
  * is the array of the addresses on which this process listens now. */
 static enum err try_listen(struct listen_option wanted, const struct listen_option *in_use, struct why *why)
@@ -80,12 +75,12 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
 
     /* If this process itself occupies the wanted port, the test would fail, although a restart frees the port. In that
      * case test only the host: port 0 lets the kernel choose a free port. */
-    unsigned long port = port_of(wanted.address);
+    struct host_port parts = address_of(wanted.address);
+    unsigned port = parts.port;
     for (size_t i = 0; i < LISTEN_OPTIONS_COUNT; i++)
-        if (port_of(in_use[i].address) == port)
+        if (address_of(in_use[i].address).port == port)
             port = 0;
-    int host_len = (int)(strrchr(wanted.address, ':') - wanted.address);
-    snprintf(address, sizeof(address), "%.*s:%lu", host_len, wanted.address, port);
+    snprintf(address, sizeof(address), "%.*s:%u", (int)parts.written_host.len, wanted.address, port);
 
     int fd = -1;
     enum err err = listen_open(wanted.key, address, &fd, unused_bound, why);
@@ -100,9 +95,9 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
  * two can be the same without looking so: 0.0.0.0, localhost and 127.0.0.1. */
 static enum err check_port_is_unique(const struct listen_option *wanted, size_t at, struct why *why)
 {
-    unsigned long port = port_of(wanted[at].address); /* 0 asks for any free port, so it cannot collide */
+    unsigned port = address_of(wanted[at].address).port; /* 0 asks for any free port, so it cannot collide */
     for (size_t i = 0; i < LISTEN_OPTIONS_COUNT; i++)
-        if (i != at && port != 0 && port_of(wanted[i].address) == port)
+        if (i != at && port != 0 && address_of(wanted[i].address).port == port)
             return why_set(why, ERR_BAD_CONFIG, "'%s' has the same port as '%s'", wanted[at].key, wanted[i].key);
     return OK;
 }

@@ -2,6 +2,8 @@
 /* Validates, orders and parses the names of nodes. */
 #include "base/name.h"
 
+#include "base/address.h"
+
 #include <stdlib.h>
 #include <string.h>
 
@@ -38,18 +40,12 @@ int name_compare(const char *a, const char *b)
     return left < right ? -1 : 1;
 }
 
-/* Whether the host of "HOST:PORT" is an IPv6 address in brackets, or has only digits and dots. */
-static bool has_ip_address(const char *address)
-{
-    return address[0] == '[' || strspn(address, "0123456789.") == strcspn(address, ":");
-}
-
 enum err name_split_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address, struct why *why)
 {
     /* Without "NAME@", the name is the host name up to its first dot. An IP address gives no such name. */
     const char *at_sign = strchr(text, '@');
     struct bytes name = bytes_of(text, at_sign != NULL ? (size_t)(at_sign - text) : strcspn(text, ".:"));
-    if (at_sign == NULL && has_ip_address(text))
+    if (at_sign == NULL && address_is_numeric(address_of(text)))
         return why_set(why, ERR_BAD_PARAMETER, "'%.100s' has no host name, so it needs a name: NAME@HOST:PORT", text);
     if (!name_is_valid(name))
         return why_set(why, ERR_BAD_PARAMETER, "'%.100s': the name of a node must have " NAME_RULE, text);

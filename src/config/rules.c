@@ -5,6 +5,7 @@
  * An option that is not set is the empty string. */
 #include "config/table.h"
 
+#include "base/address.h"
 #include "base/alloc.h"
 #include "text/number.h"
 
@@ -18,25 +19,13 @@ static bool starts_with(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-/* Checks that address is "host:port" or "[v6]:port", and sets *ret_host to its host without brackets. *ret_host
- * points into address. */
-static enum err parse_address(const char *address, struct bytes *ret_host, struct why *why)
+/* Checks that address is "host:port" or "[v6]:port". */
+static enum err check_form(const char *address, struct why *why)
 {
-    const char *colon = strrchr(address, ':');
-    size_t len_before_colon = colon != NULL ? (size_t)(colon - address) : 0;
-    struct bytes host = bytes_of(address, len_before_colon);
-    uint64_t port = 0;
-
-    if (len_before_colon >= 2 && address[0] == '[' && address[len_before_colon - 1] == ']')
-        host = bytes_of(address + 1, len_before_colon - 2);
-    else if (memchr(address, ':', len_before_colon) != NULL)
-        return why_set(why, ERR_BAD_CONFIG, "an IPv6 address must have brackets: '%s'", address);
-
-    if (host.len == 0) /* also if there is no colon */
-        return why_set(why, ERR_BAD_CONFIG, "'%s' is not host:port", address);
-    if (!number_parse(bytes_of_string(colon + 1), UINT16_MAX, &port))
-        return why_set(why, ERR_BAD_CONFIG, "the port of '%s' must be from 0 to 65535", address);
-    *ret_host = host;
+    struct host_port unused;
+    struct why reason;
+    if (address_parse(bytes_of_string(address), ADDRESS_PORT_0, &unused, &reason) != OK)
+        return why_set(why, ERR_BAD_CONFIG, "%s", reason.text);
     return OK;
 }
 
@@ -44,13 +33,12 @@ static enum err parse_address(const char *address, struct bytes *ret_host, struc
  * Returns false for an invalid address. */
 static bool is_loopback(const char *address)
 {
-    struct bytes host;
-    if (parse_address(address, &host, NULL) != OK)
-        return false;
-    /* A name such as 127.example.com is not a loopback address, so the host must have only digits and dots. `host`
-     * points into `address`, so for such a host strspn stops at the colon before the port. */
-    bool is_number = host.data[strspn((const char *)host.data, "0123456789.")] == ':';
-    if (is_number && host.len > strlen("127.") && memcmp(host.data, "127.", strlen("127.")) == 0)
+    struct host_port parts = address_of(address);
+    struct bytes host = parts.host;
+
+    /* A name such as 127.example.com is not a loopback address. Nor is one in brackets, which may be any text. */
+    bool is_ipv4 = address_is_numeric(parts) && parts.written_host.len == host.len;
+    if (is_ipv4 && host.len > strlen("127.") && bytes_has_prefix(host, bytes_of_string("127.")))
         return true;
     return bytes_is_equal(host, bytes_of_string("::1")) || bytes_is_equal(host, bytes_of_string("localhost"));
 }
@@ -58,10 +46,9 @@ static bool is_loopback(const char *address)
 /* Checks that `address`, the value of `option`, is host:port. The error names the option. */
 static enum err check_address(enum config_option option, const char *address, bool may_be_empty, struct why *why)
 {
-    struct bytes unused_host;
     if (may_be_empty && address[0] == '\0')
         return OK;
-    enum err err = parse_address(address, &unused_host, why);
+    enum err err = check_form(address, why);
     if (err != OK)
         why_wrap(why, "option '%s'", config_key(option));
     return err;
@@ -88,10 +75,9 @@ static enum err parse_member(const char *text, struct config_member *ret_member,
 {
     const char *address = NULL;
     struct why split_why = {0};
-    struct bytes unused_host;
     if (name_split_member(text, ret_member->name, &address, &split_why) != OK)
         return why_set(why, ERR_BAD_CONFIG, "member %s", split_why.text);
-    enum err err = parse_address(address, &unused_host, why);
+    enum err err = check_form(address, why);
     if (err != OK) {
         why_wrap(why, "member '%s'", text);
         return err;
@@ -105,7 +91,7 @@ static void set_host_and_port(const char **field, struct bytes host, const char 
 {
     struct buf text = BUF_INIT;
     buf_append(&text, host.data, host.len);
-    buf_append_string(&text, strrchr(address, ':'));
+    buf_printf(&text, ":%u", address_of(address).port);
     config_table_set_string(field, buf_string(&text));
     buf_done(&text);
 }
@@ -114,9 +100,9 @@ static void set_host_and_port(const char **field, struct bytes host, const char 
  * are configured. member_address is this node's address in cluster.members. */
 static void derive_addresses(struct config *config, const char *member_address)
 {
-    struct bytes host = bytes_of(member_address, (size_t)(strrchr(member_address, ':') - member_address));
+    struct bytes host = address_of(member_address).written_host;
     struct bytes all_interfaces = bytes_of_string("[::]"); /* includes IPv4 */
-    bool is_ip_address = member_address[0] == '[' || strspn(member_address, "0123456789.") == host.len;
+    bool is_ip_address = address_is_numeric(address_of(member_address));
 
     /* If the host is an IP address or localhost, listen on exactly that. Any other name may resolve to an address that
      * other nodes cannot reach: Debian's /etc/hosts maps the machine's own name to loopback. So listen on all
@@ -262,18 +248,6 @@ static size_t host_len_of(const char *text)
     return ipv6_len + 2;
 }
 
-/* Returns whether text is a colon and a port from 1 to 65535, without leading zeros. */
-static bool is_port_suffix(const char *text)
-{
-    if (text[0] != ':' || text[1] == '0')
-        return false;
-
-    size_t digits = strspn(text + 1, "0123456789");
-    if (digits < 1 || digits > 5 || text[1 + digits] != '\0')
-        return false;
-    return strtoul(text + 1, NULL, 10) <= UINT16_MAX;
-}
-
 /* Returns whether text is an origin as browsers send it: scheme://host, and :port unless that is the default port. */
 static bool is_origin(const char *text)
 {
@@ -298,7 +272,8 @@ static bool is_origin(const char *text)
         return false;
     if (starts_with(text, "http:") && strcmp(port_suffix, ":80") == 0)
         return false;
-    return is_port_suffix(port_suffix);
+    return port_suffix[0] == ':' && port_suffix[1] != '0' && address_of(host).port != 0 &&
+           address_of(host).written_host.len == host_len;
 }
 
 /* Checks 'http.cors_origins': either "*" alone, or a list of origins. */

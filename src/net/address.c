@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses addresses and resolves host names without blocking the loop.
+/* Formats addresses, and resolves host names without blocking the loop.
  *
  * getaddrinfo(3) cannot be cancelled, and may take half a minute if no name server answers. So each lookup runs in a
  * detached thread, which posts the result to the loop (net_post). The code that started the lookup and the thread
@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/address.h"
 #include "base/alloc.h"
 #include "net/loop.h"
 #include "sys/thread.h"
@@ -53,55 +54,24 @@ void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text
     (void)snprintf(ret_text, NET_ADDRESS_TEXT_SIZE, format, host, port);
 }
 
-static bool is_port(const char *text)
-{
-    bool is_number = text[0] != '\0' && strspn(text, "0123456789") == strlen(text);
-    return is_number && strtoul(text, NULL, 10) <= UINT16_MAX;
-}
-
-/* Splits "host:port" or "[host]:port". It copies `text` to text_copy, and *ret_host and *ret_port point into that
- * copy. */
-static enum err split_host_port(const char *text, char text_copy[NET_ADDRESS_MAX_BYTES], char **ret_host,
-                                char **ret_port, struct why *why)
-{
-    size_t len = strlen(text);
-    if (len >= NET_ADDRESS_MAX_BYTES) {
-        return why_set(why, ERR_BAD_PARAMETER, "an address of %zu bytes is longer than %d", len,
-                       NET_ADDRESS_MAX_BYTES - 1);
-    }
-
-    memcpy(text_copy, text, len + 1);
-    char *colon = strrchr(text_copy, ':');
-    if (colon == NULL || !is_port(colon + 1))
-        return why_set(why, ERR_BAD_PARAMETER, "address '%s' must be 'host:port'", text);
-    *colon = '\0';
-
-    /* An IPv6 address has colons itself, so it needs brackets. */
-    char *host = text_copy;
-    if (host[0] == '[' && colon > host + 1 && colon[-1] == ']') {
-        colon[-1] = '\0';
-        host++;
-    } else if (strchr(host, ':') != NULL) {
-        return why_set(why, ERR_BAD_PARAMETER, "address '%s' needs brackets: '[host]:port'", text);
-    }
-
-    *ret_host = host;
-    *ret_port = colon + 1;
-    return OK;
-}
-
 /* Resolves "host:port" with getaddrinfo(3) and these flags. Blocks, unless flags has AI_NUMERICHOST. */
 static enum err look_up(const char *text, int flags, struct net_addresses *ret, struct why *why)
 {
-    char copy[NET_ADDRESS_MAX_BYTES];
-    char *host, *port;
-    enum err err = split_host_port(text, copy, &host, &port, why);
+    size_t len = strlen(text);
+    if (len >= NET_ADDRESS_MAX_BYTES)
+        return why_set(why, ERR_BAD_PARAMETER, "an address of %zu bytes is longer than %d", len,
+                       NET_ADDRESS_MAX_BYTES - 1);
+
+    /* An empty host means all interfaces, which makes sense only for an address to listen on (AI_PASSIVE). */
+    struct host_port address;
+    unsigned allowed = ADDRESS_PORT_0 | (flags & AI_PASSIVE ? ADDRESS_NO_HOST : 0u);
+    enum err err = address_parse(bytes_of(text, len), allowed, &address, why);
     if (err != OK)
         return err;
 
-    /* An empty host means all interfaces, which makes sense only for an address to listen on (AI_PASSIVE). */
-    if (host[0] == '\0' && !(flags & AI_PASSIVE))
-        return why_set(why, ERR_BAD_PARAMETER, "address '%s' has no host", text);
+    char host[NET_ADDRESS_MAX_BYTES], port[sizeof("65535")];
+    (void)snprintf(host, sizeof(host), "%.*s", (int)address.host.len, (const char *)address.host.data);
+    (void)snprintf(port, sizeof(port), "%u", address.port);
 
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     hints.ai_flags = flags | AI_NUMERICSERV;
@@ -134,14 +104,12 @@ bool net_address_of_inbound(const char *remote, const char *configured, struct n
 {
     struct net_addresses found;
     char text[NET_ADDRESS_MAX_BYTES];
-    const char *port = strrchr(configured, ':');
+    unsigned port = address_of(configured).port;
     bool is_numeric = look_up(configured, AI_NUMERICHOST, &found, NULL) == OK;
-    if (port == NULL || is_numeric)
+    if (port == 0 || is_numeric)
         return false;
 
-    /* Join the host of `remote` and the configured port. `port` begins with its colon. */
-    int host_len = (int)(strrchr(remote, ':') - remote);
-    (void)snprintf(text, sizeof(text), "%.*s%s", host_len, remote, port);
+    (void)snprintf(text, sizeof(text), "%.*s:%u", (int)address_of(remote).written_host.len, remote, port);
     if (look_up(text, AI_NUMERICHOST, &found, NULL) != OK)
         return false;
     *ret = found.items[0];
@@ -211,10 +179,9 @@ struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, 
 
     /* look_up has failed either because the host is a name, or because the text is malformed. In the second case,
      * return with the error that look_up has set. */
-    char copy[NET_ADDRESS_MAX_BYTES];
-    char *host, *port;
-    bool has_host = split_host_port(text, copy, &host, &port, NULL) == OK && host[0] != '\0';
-    if (!has_host)
+    struct host_port unused;
+    if (strlen(text) >= NET_ADDRESS_MAX_BYTES ||
+        address_parse(bytes_of_string(text), ADDRESS_PORT_0, &unused, /* why */ NULL) != OK)
         return NULL;
 
     struct net_lookup *lookup = alloc_zero(sizeof(*lookup));

@@ -12,6 +12,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/address.h"
 #include "net/inner.h"
 #include "sys/log.h"
 
@@ -143,8 +144,7 @@ static bool is_from_host(const struct net_link *link, const struct net_address *
 {
     char text[NET_ADDRESS_TEXT_SIZE];
     net_address_format((const struct sockaddr *)&address->raw, address->len, text);
-    size_t host_len = (size_t)(strrchr(text, ':') - text) + 1; /* with the colon before the port */
-    return strncmp(text, link->remote, host_len) == 0;
+    return bytes_is_equal(address_of(text).host, address_of(link->remote).host);
 }
 
 /* Returns whether the link comes from the IP address of a cluster member. Before the HELLO, that is the only hint at

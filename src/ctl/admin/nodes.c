@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commands that change the cluster: `node ...`, `replica set-count`, `upgrade` and `leader balance`. */
+#include "base/address.h"
 #include "base/name.h"
 #include "client/url.h"
 #include "ctl/common/jobs.h"
@@ -20,24 +21,17 @@ struct change {
     const char *warning, *question;
 };
 
-/* Returns whether text ends with a host that is not empty, a colon, and a port from 1 to 65535. */
-static bool has_host_and_port(const char *text)
-{
-    const char *colon = strrchr(text, ':');
-    if (colon == NULL || colon == text || colon[-1] == '@')
-        return false;
-
-    uint64_t port = 0;
-    return number_parse(bytes_of_string(colon + 1), UINT16_MAX, &port) && port != 0;
-}
-
 /* Parses "[NAME@]HOST:PORT", the name and the address of a new node. Prints an error if it is not valid. */
 static int parse_name_and_address(const char *text, char ret_name[NAME_SIZE], const char **ret_address)
 {
     struct why why = {0};
-    if (!has_host_and_port(text) || strlen(text) > ADDRESS_MAX_BYTES)
-        return ctl_fail(CTL_USAGE, "'%s' is not [NAME@]HOST:PORT, as in host4:11110, with the port of cluster.listen",
-                        text);
+    struct host_port unused;
+    const char *at_sign = strchr(text, '@');
+    if (address_parse(bytes_of_string(at_sign != NULL ? at_sign + 1 : text), /* allowed */ 0, &unused, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s. Give [NAME@]HOST:PORT, as in host4:11110, with the port of cluster.listen",
+                        why.text);
+    if (strlen(text) > ADDRESS_MAX_BYTES)
+        return ctl_fail(CTL_USAGE, "[NAME@]HOST:PORT has at most %d bytes", ADDRESS_MAX_BYTES);
 
     return name_split_member(text, ret_name, ret_address, &why) == OK ? CTL_OK : ctl_fail(CTL_USAGE, "%s", why.text);
 }

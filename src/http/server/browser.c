@@ -7,6 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/address.h"
 #include "base/alloc.h"
 #include "http/request/route.h"
 #include "http/server/server.h"
@@ -18,8 +19,11 @@ enum { HOST_NAME_SIZE = 256 };
 static bool copy_host_name(const char *authority, char ret_name[HOST_NAME_SIZE])
 {
     struct in_addr address;
-    size_t len = strcspn(authority, ":/");
-    if (authority[0] == '[' || len >= HOST_NAME_SIZE) /* an IPv6 address is in brackets */
+    /* A text that is no address counts as a name, so that it does not pass for an IP address. */
+    struct host_port parts = {.host = bytes_of(authority, strcspn(authority, "/"))};
+    enum err err = address_parse(parts.host, ADDRESS_PORT_0 | ADDRESS_NO_PORT, &parts, /* why */ NULL);
+    size_t len = parts.host.len;
+    if ((err == OK && parts.written_host.len > len) || len >= HOST_NAME_SIZE) /* an IPv6 address is in brackets */
         return false;
 
     if (len > 0 && authority[len - 1] == '.')

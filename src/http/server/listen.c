@@ -12,35 +12,13 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/address.h"
 #include "http/request/limits.h"
 #include "http/request/path.h"
 #include "sys/log.h"
 #include "sys/process.h"
-#include "text/number.h"
 
 enum { LISTEN_BACKLOG = 4096 };
-
-/* Splits "host:port" or "[host]:port" into two strings of at most size bytes. Returns false if text is invalid. */
-static bool split_address(const char *text, char *ret_host, char *ret_port, size_t size)
-{
-    const char *colon = strrchr(text, ':');
-    if (colon == NULL || strlen(text) >= size)
-        return false;
-
-    /* An IPv6 address has colons itself, so it stands in brackets. */
-    size_t host_len = (size_t)(colon - text);
-    const char *host = text;
-    if (host_len >= 2 && text[0] == '[' && text[host_len - 1] == ']') {
-        host++;
-        host_len -= 2;
-    }
-
-    memcpy(ret_host, host, host_len);
-    ret_host[host_len] = '\0';
-    memcpy(ret_port, colon + 1, strlen(colon + 1) + 1);
-    uint64_t port;
-    return host_len > 0 && number_parse(bytes_of_string(ret_port), UINT16_MAX, &port);
-}
 
 /* Makes a new socket listen on this address. Returns false, with errno set, if that fails. */
 static bool bind_and_listen(int fd, const struct addrinfo *info)
@@ -88,9 +66,13 @@ static void print_bound_address(char *ret_address, int fd, const char *host)
 enum err listen_open(const char *option, const char *listen_text, int *ret_fd, char ret_address[LISTEN_ADDRESS_SIZE],
                      struct why *why)
 {
-    char host[256], port[256];
-    if (!split_address(listen_text, host, port, sizeof(host)))
+    char host[256], port[sizeof("65535")];
+    struct host_port address;
+    if (address_parse(bytes_of_string(listen_text), ADDRESS_PORT_0, &address, /* why */ NULL) != OK ||
+        strlen(listen_text) >= sizeof(host))
         return why_set(why, ERR_BAD_CONFIG, "'%s' is '%.80s', but must be host:port", option, listen_text);
+    snprintf(host, sizeof(host), "%.*s", (int)address.host.len, (const char *)address.host.data);
+    snprintf(port, sizeof(port), "%u", address.port);
 
     struct addrinfo hints = {.ai_family = AF_UNSPEC,
                              .ai_socktype = SOCK_STREAM,

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/address.h"
 #include "node/calls/calls.h"
 #include "node/health/alarm.h"
 #include "node/health/health.h"
@@ -57,26 +58,6 @@ static const struct members_row *find_namesake(const struct members *table, cons
     return strcmp(row->name, change->name) == 0 ? row : NULL;
 }
 
-static bool is_port(const char *text)
-{
-    unsigned port = 0;
-    for (const char *at = text; *at != 0; at++) {
-        if (*at < '0' || *at > '9')
-            return false;
-        port = port * 10 + (unsigned)(*at - '0');
-        if (port > UINT16_MAX)
-            return false;
-    }
-    return port > 0;
-}
-
-static bool is_host_and_port(const char *address)
-{
-    const char *colon = strrchr(address, ':');
-    bool has_host = colon != NULL && colon != address;
-    return has_host && is_port(colon + 1);
-}
-
 /* Returns a live member that already has the address of the node to be added, or NULL. The member that the new node
  * replaces, and earlier members with its name, do not count: it may take over their address. */
 static const struct members_row *find_address_owner(const struct members *table,
@@ -113,7 +94,8 @@ static enum err check_new_member(const struct members *table, const struct node_
     if (change->replaces == change->id)
         return why_set(why, ERR_BAD_PARAMETER, "a new node cannot replace itself: 'replaces' must be a member");
 
-    if (!is_host_and_port(change->address)) {
+    struct host_port unused;
+    if (address_parse(bytes_of_string(change->address), /* allowed */ 0, &unused, /* why */ NULL) != OK) {
         return why_set(why, ERR_BAD_PARAMETER,
                        "'address' must be the host:port of the new node's peer "
                        "listener ('cluster.listen' or 'cluster.advertise' there)");

@@ -21,6 +21,6 @@ int dies(void (*act)(void))
     return !(WIFEXITED(status) && WEXITSTATUS(status) == 0);
 }
 
-UNIT_MAIN(suite_alloc, suite_arena, suite_blob, suite_buf, suite_bytes, suite_channel, suite_codec, suite_crc,
-          suite_err, suite_fields, suite_hash, suite_heap, suite_list, suite_map, suite_origin, suite_ranges, suite_rng,
-          suite_utf8, suite_why)
+UNIT_MAIN(suite_address, suite_alloc, suite_arena, suite_blob, suite_buf, suite_bytes, suite_channel, suite_codec,
+          suite_crc, suite_err, suite_fields, suite_hash, suite_heap, suite_list, suite_map, suite_origin, suite_ranges,
+          suite_rng, suite_utf8, suite_why)
