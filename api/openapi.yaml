@@ -14,7 +14,9 @@ info:
     duplicate JSON keys are errors (400).
     An empty part of a path, parameter or text member is an error too, unless its schema has
     `minLength: 0`. A flag in a query is true, false, 1 or 0. A flag without `=` is true. A duration needs a unit
-    (250ms, 2s, 10m, 1h, 30d, 1h30m0s); m is minutes. A time is an RFC 3339 string, a number of milliseconds since 1970, or a duration before now (-1h). The
+    (250ms, 2s, 10m, 1h, 30d, 1h30m0s); m is minutes. A time is a date in UTC (2026-01-31), a date with a time and a zone
+    (2026-01-31T09:30:00Z, 2026-01-31 09:30 +0100), a number of milliseconds since 1970, or a duration before now (-1h). A time
+    without a zone is refused, and so is a number before March 1980 or after 2285 that also spells a date (202601310930). The
     times of a delete can be at most a day in the future. A `+` in the query values `from_uid`, `login_uid`, `channel_id` and
     `channel_prefix` gets 400: write `%2B` or `%20`. Every reply has `Cache-Control: no-store`. A tail with `Accept: text/event-stream` gets an empty stream
     with `retry:` instead of 503 or 504, so that a browser connects again. Errors are returned
@@ -3713,6 +3715,7 @@ components:
           description: >-
             The original time, in milliseconds since 1970. Pages, `before` and limits by age use it. It must not be before
             the channel's last message, also if that is deleted, and not in the future. Default: the time of arrival.
+            Without `message_seq`, a number before March 1980 is refused if it also spells a date, as 202601310930 does.
         ttl:
           type: string
           description: >-
@@ -4518,6 +4521,14 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/SeqRange'
+        since_timestamp:
+          type: integer
+          format: int64
+          description: how `since` was read, in milliseconds since 1970
+        before_timestamp:
+          type: integer
+          format: int64
+          description: how `before` was read, in milliseconds since 1970
         deleted_count:
           type: integer
           format: int64
@@ -6934,6 +6945,14 @@ components:
       properties:
         dry_run:
           type: boolean
+        since_timestamp:
+          type: integer
+          format: int64
+          description: how `since` was read, in milliseconds since 1970
+        before_timestamp:
+          type: integer
+          format: int64
+          description: how `before` was read, in milliseconds since 1970
         message_count:
           type: integer
           format: int64
@@ -7800,7 +7819,7 @@ components:
     until:
       name: until
       in: query
-      description: Only items up to this time, inclusive, in the same formats as `since`.
+      description: Only items up to this time, inclusive, in the same formats as `since`. A date includes its whole day.
       schema:
         type: string
     consistency:

@@ -12,6 +12,7 @@
 #include "http/request/tokens.h"
 #include "lethed.h"
 #include "sys/file.h"
+#include "text/lines.h"
 
 #include <stdio.h>
 
@@ -42,17 +43,18 @@ static bool parse_arguments(int argc, char **argv, struct token_options *options
     return subcommand_parse(&command, argc, argv, ret_code);
 }
 
-/* Reads a token from standard input, without trailing line breaks. */
-static enum err read_token(char *ret_token, size_t size, struct why *why)
+/* Reads a token from standard input, without the white space around it, and appends its line of the tokens file. */
+static enum err read_token(const struct token_options *options, struct buf *line, struct why *why)
 {
-    size_t len = fread(ret_token, 1, size - 1, stdin);
+    uint8_t input[2 * TOKEN_MAX_BYTES]; /* has room for that white space */
+    size_t len = fread(input, 1, sizeof(input), stdin);
     if (ferror(stdin))
         return why_set(why, ERR_IO, "cannot read standard input");
-
-    while (len > 0 && (ret_token[len - 1] == '\n' || ret_token[len - 1] == '\r'))
-        len--;
-    ret_token[len] = '\0';
-    return OK;
+    if (len == sizeof(input))
+        return why_set(why, ERR_BAD_PARAMETER, "a token has at most %d bytes", TOKEN_MAX_BYTES);
+    if (lines_check_encoding("standard input", bytes_of(input, len), why) != OK)
+        return ERR_BAD_PARAMETER;
+    return token_make_line(options->name, options->roles, lines_trim(bytes_of(input, len)), line, why);
 }
 
 /* Warns if the name already has an older secret. text is the content of the tokens file, which must be valid. The
@@ -94,15 +96,9 @@ static enum err add_line_to_file(const char *path, const char *name, struct byte
 static enum err create_token(const struct token_options *options, struct why *why)
 {
     struct buf line = BUF_INIT;
-    char token[TOKEN_MAX_BYTES + 2] = ""; /* + 1 to notice a token that is too long, + 1 for the NUL */
-    enum err err = OK;
-    if (options->from_stdin) {
-        err = read_token(token, sizeof(token), why);
-        if (err == OK)
-            err = token_make_line(options->name, options->roles, bytes_of_string(token), &line, why);
-    } else {
-        err = token_make(options->name, options->roles, token, &line, why);
-    }
+    char token[TOKEN_TEXT_SIZE] = "";
+    enum err err = options->from_stdin ? read_token(options, &line, why)
+                                       : token_make(options->name, options->roles, token, &line, why);
 
     if (err == OK && options->file != NULL)
         err = add_line_to_file(options->file, options->name, buf_bytes(&line), why);

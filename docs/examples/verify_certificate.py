@@ -24,6 +24,8 @@ KEY = r"MCowBQYDK2VwAyEA[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]="
 SIGNATURE = r"[A-Za-z0-9+/]{85}[AQgw]=="
 BLANKS = " \t\r\n"
 NUMBER = r"(0|[1-9][0-9]{0,18})"
+INVISIBLE = r"\u00a0\u00ad\u2000-\u200f\u2028-\u202f\u205f-\u206f\u3000\ufeff"
+KEY_LINE = rf"{NUMBER} {NUMBER} {KEY} [^ {INVISIBLE}]+"
 
 
 class Forged(Exception):
@@ -233,10 +235,16 @@ def read_users(path: str) -> dict[str, int]:
 
 
 def fixed_time(text):
-    """Takes RFC 3339 or milliseconds since 1970. Returns the time as a certificate writes it."""
+    """Takes a date in UTC, a time with a zone, or milliseconds since 1970. Returns it as a certificate writes it."""
     if matches(text, "[0-9]{12,14}"):
         return time_text(int(text))
-    time = datetime.datetime.strptime(text, "%Y-%m-%dT%H:%M:%S.%f%z" if "." in text else "%Y-%m-%dT%H:%M:%S%z")
+    text = text.upper() + ("T00:00Z" if matches(text, ".{10}") else "")
+    parts = re.fullmatch(r"(.{10})[T ](..:..)(:..)?(\.\d+)? ?(?:Z|UTC|([+-]\d\d):?(\d\d)?)", text)
+    if not parts:
+        raise ValueError("write a time like 2026-01-31 or 2026-01-31T09:30:00Z")
+    date, minute, second, fraction, zone_hours, zone_minutes = parts.groups()
+    text = f"{date}T{minute}{second or ':00'}{(fraction or '.0')[:4]}{zone_hours or '+00'}{zone_minutes or '00'}"
+    time = datetime.datetime.strptime(text, "%Y-%m-%dT%H:%M:%S.%f%z")
     return time.astimezone(datetime.timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
@@ -284,12 +292,14 @@ def read_keys(text, cluster):
     """Returns (replicas, node, key, name) for each line of the cluster."""
     require("\0" not in text, "the file of keys has a zero byte: some of it may be in UTF-16", Unchecked)
     rows = set()
-    for number, line in enumerate(text.split("\n"), 1):
-        words = re.findall(r"[^ \t\r]+", line.removeprefix("\ufeff"))
-        if words[:1] == [cluster]:
-            is_whole = re.fullmatch(rf"{NUMBER} {NUMBER} {KEY} [^ ]+", " ".join(words[1:]))
+    require(text.strip(BLANKS + "\ufeff"), "the file of keys is empty", Unchecked)
+    for number, line in enumerate(re.split(r"\r\n|\r|\n", text), 1):
+        words = re.findall(r"[^ \t]+", line.removeprefix("\ufeff"))
+        if words and re.match(re.escape(cluster) + "(?![0-9a-f])", words[0], re.IGNORECASE | re.ASCII):
+            is_whole = len(words[0]) == len(cluster) and re.fullmatch(KEY_LINE, " ".join(words[1:]))
             require(is_whole, f"line {number} of the keys is damaged", Unchecked)
             rows.add((int(words[1]), int(words[2]), words[3], words[4]))
+    require(re.search(rf"[ \t]{KEY}[ \t]", text), "the file of keys has no line of 'lethectl key list'", Unchecked)
     require(rows, f"no line of the keys begins with the cluster {cluster}. A restore makes a new cluster", Unchecked)
     return rows
 

@@ -157,6 +157,8 @@ MUST_USE enum err certificate_verify(struct bytes text, struct arena *arena, str
  *         ERR_BAD_FORMAT  a line of this cluster cannot be read */
 MUST_USE enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved,
                                          uint64_t *ret_replicas, struct why *why);
+/* Checks that `text` is a file of keys at all: that it is not in UTF-16, and has a key of some cluster. */
+MUST_USE enum err certificate_check_key_file(struct bytes text, struct why *why);
 
 /* ---- proofs ------------------------------------------------------------------------------------- */
 

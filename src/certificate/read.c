@@ -70,7 +70,7 @@ static void read_texts_into(const struct jvalue *object, struct fields fields)
 static uint64_t get_time(const struct jvalue *object, const char *name)
 {
     uint64_t wall_ms = 0;
-    return times_parse(get_text(object, name), /* now_ms */ 0, &wall_ms) ? wall_ms : 0;
+    return times_parse_date_time(get_text(object, name), &wall_ms) ? wall_ms : 0;
 }
 
 /* Returns the number in a field that is a string of lower-case hex digits. Any other character gives a meaningless

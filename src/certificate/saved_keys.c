@@ -10,9 +10,10 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/utf8.h"
+#include "base/map.h"
 #include "certificate/certificate.h"
 #include "certificate/words.h"
+#include "text/lines.h"
 #include "text/number.h"
 
 struct saved_key {
@@ -34,7 +35,7 @@ struct saved_keys {
 
 static bool is_blank(uint8_t c)
 {
-    return c == ' ' || c == '\t' || c == '\r';
+    return c == ' ' || c == '\t';
 }
 
 /* Returns the next word of a line, and moves *line past it. At the end of the line, the word is empty. */
@@ -70,18 +71,14 @@ static bool has_key(const struct saved_key *saved, const uint8_t key[CERTIFICATE
     return memcmp(saved->key, key, CERTIFICATE_KEY_BYTES) == 0;
 }
 
-static bool is_same_line(const struct saved_key *a, const struct saved_key *b)
+/* Adds a line to the keys, unless `seen` has its text. A file to which the keys are appended every day has many lines,
+ * but few different ones. */
+static void add_line(struct saved_keys *keys, const struct saved_key *line, struct bytes text, struct map *seen,
+                     struct arena *arena)
 {
-    return a->replicas == b->replicas && a->node == b->node && has_key(a, b->key) && bytes_is_equal(a->name, b->name);
-}
-
-/* Adds a line to the keys, unless they have it already. A file to which the keys are appended every day has many
- * lines, but few different ones. */
-static void add_line(struct saved_keys *keys, const struct saved_key *line, struct arena *arena)
-{
-    for (uint32_t i = 0; i < keys->count; i++)
-        if (is_same_line(&keys->items[i], line))
-            return;
+    if (map_find(seen, text) != NULL)
+        return;
+    map_put(seen, text, keys);
 
     if (keys->count == keys->capacity)
         keys->items = arena_grow(arena, keys->items, keys->count, &keys->capacity, sizeof(*line));
@@ -89,33 +86,78 @@ static void add_line(struct saved_keys *keys, const struct saved_key *line, stru
     keys->replicas = MAX(keys->replicas, line->replicas);
 }
 
+/* Returns whether the line begins with the id of the cluster, in any case, and moves *line past that. What follows
+ * need not be a blank: a line with a no-break space there is damaged, and must not be skipped. */
+static bool take_cluster(struct bytes *line, const char *cluster)
+{
+    size_t len = strlen(cluster);
+    if (line->len < len || len == 0 || strncasecmp((const char *)line->data, cluster, len) != 0)
+        return false;
+    *line = bytes_of(line->data + len, line->len - len);
+    return line->len == 0 || number_hex_digit(line->data[0]) < 0;
+}
+
 /* Reads the lines of one cluster from the saved text. The highest REPLICAS in any of them decides how many nodes must
  * sign. So a damaged line is an error: skipping it could lower that number. */
-static enum err read_keys(struct bytes text, const char *cluster, struct arena *arena, struct saved_keys *keys,
-                          struct why *why)
+static enum err read_lines(struct bytes text, const char *cluster, struct arena *arena, struct saved_keys *keys,
+                           struct why *why)
 {
-    /* If the user has appended keys with >> in Windows PowerShell 5, those lines are in UTF-16. The loop below would
-     * silently skip them, so refuse the file. UTF-16 is recognized by its zero bytes. */
-    if (words_have_nul(text))
-        return why_set(why, ERR_BAD_FORMAT, "the file of keys has a zero byte: some of it may be in UTF-16");
-
-    for (size_t line_number = 1; text.len > 0; line_number++) {
-        /* Files that were joined can have a byte order mark at the beginning of any line. */
-        struct bytes line = utf8_skip_bom(words_take(&text, '\n'));
-        if (!bytes_is_equal(take_word(&line), bytes_of_string(cluster)))
+    struct map *seen = map_new();
+    enum err err = OK;
+    for (size_t number = 1; text.len > 0 && err == OK; number++) {
+        struct bytes line = lines_trim(lines_take(&text));
+        if (!take_cluster(&line, cluster))
             continue;
 
         struct saved_key saved;
-        if (!parse_line(line, &saved))
-            return why_set(why, ERR_BAD_FORMAT, "line %zu of the keys is damaged", line_number);
-        add_line(keys, &saved, arena);
+        const char *invisible = lines_find_invisible(line);
+        if (invisible != NULL)
+            err = why_set(why, ERR_BAD_FORMAT, "line %zu of the keys is damaged: it has %s", number, invisible);
+        else if (!parse_line(line, &saved) || !is_blank(line.data[0]))
+            err = why_set(why, ERR_BAD_FORMAT, "line %zu of the keys is damaged", number);
+        else
+            add_line(keys, &saved, line, seen, arena);
     }
+    map_free(seen, NULL);
+    return err;
+}
 
-    if (keys->count == 0)
+enum err certificate_check_key_file(struct bytes text, struct why *why)
+{
+    /* If the user has appended keys with >> in Windows PowerShell 5, those lines are in UTF-16, and would be skipped. */
+    enum err err = lines_check_encoding("the file of keys", text, why);
+    if (err != OK)
+        return err;
+    if (lines_trim(text).len == 0)
+        return why_set(why, ERR_NOT_FOUND, "the file of keys is empty; 'lethectl key list' may have failed");
+
+    while (text.len > 0) {
+        struct saved_key saved;
+        struct bytes line = lines_take(&text);
+        const char *invisible = lines_find_invisible(line);
+        (void)take_word(&line);
+        if (invisible != NULL && err == OK)
+            err = why_set(why, ERR_BAD_FORMAT, "the file of keys has no key that can be read: it has %s", invisible);
+        if (parse_line(line, &saved))
+            return OK;
+    }
+    if (err != OK)
+        return err;
+    return why_set(why, ERR_NOT_FOUND,
+                   "the file of keys has no key: its lines must be those of 'lethectl key list', without -o json");
+}
+
+static enum err read_keys(struct bytes text, const char *cluster, struct arena *arena, struct saved_keys *keys,
+                          struct why *why)
+{
+    enum err err = read_lines(text, cluster, arena, keys, why);
+    if (err == OK)
+        err = certificate_check_key_file(text, why);
+    if (err == OK && keys->count == 0)
         return why_set(why, ERR_NOT_FOUND,
                        "no line of the keys begins with the certificate's cluster, %s. A restore makes a new cluster",
                        cluster);
-    return OK;
+    return err;
 }
 
 /* ---- comparing ---------------------------------------------------------------------------------- */

@@ -156,6 +156,8 @@ enum err document_parse(struct bytes text, struct arena *arena, const struct jva
     text = utf8_skip_bom(text);
     if (!utf8_is_valid(text) || words_have_nul(text))
         return why_set(why, ERR_NOT_SUPPORTED, "the file is not text in UTF-8");
+    if (text.len == 0)
+        return why_set(why, ERR_NOT_SUPPORTED, "the file is empty");
     if (!begins_with_brace(text))
         return why_set(why, ERR_NOT_SUPPORTED, "the file does not begin with '{', so it is no certificate");
 

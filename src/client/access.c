@@ -47,7 +47,9 @@ enum err client_access_init(struct client_access *access, const struct flag_list
     if (err == OK && access->servers.count == 0) /* for example, LETHE_SERVER has only commas */
         err = why_set(why, ERR_BAD_PARAMETER, "no server given");
     if (err == OK && access->token != NULL && !client_is_header_safe(access->token))
-        err = why_set(why, ERR_BAD_PARAMETER, "a token must be printable ASCII without spaces");
+        err = why_set(why, ERR_BAD_PARAMETER,
+                      "a token must be printable ASCII without spaces; one from a file may have a carriage return or a "
+                      "byte order mark");
     return err;
 }
 

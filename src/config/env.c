@@ -4,6 +4,7 @@
 #include "config/table.h"
 
 #include "sys/file.h"
+#include "text/lines.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -54,18 +55,18 @@ static bool is_non_option_name(const char *name, size_t len)
     return false;
 }
 
-/* Sets the option to the contents of the file, without trailing line breaks. */
+/* Sets the option to the contents of the file, without the white space around them. */
 static enum err set_from_file(struct config *config, enum config_option option, const char *path, struct why *why)
 {
-    struct buf text = BUF_INIT;
+    struct buf text = BUF_INIT, value = BUF_INIT;
     enum err err = file_read(path, VALUE_FILE_MAX_BYTES, &text, why);
-    while (err == OK && text.len > 0 && (text.data[text.len - 1] == '\n' || text.data[text.len - 1] == '\r'))
-        text.len--;
-    if (err == OK && text.len > 0 && memchr(text.data, '\0', text.len) != NULL)
-        err = why_set(why, ERR_BAD_CONFIG, "file '%s' contains a NUL character", path);
+    if (err == OK && lines_check_encoding(path, buf_bytes(&text), why) != OK)
+        err = ERR_BAD_CONFIG;
 
+    buf_append_bytes(&value, lines_trim(buf_bytes(&text)));
     if (err == OK)
-        err = config_table_set(config, option, buf_string(&text), CONFIG_ENV, why);
+        err = config_table_set(config, option, buf_string(&value), CONFIG_ENV, why);
+    buf_done(&value);
     buf_done(&text);
     return err;
 }

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/utf8.h"
 #include "text/number.h"
+#include "text/times.h"
 #include "text/words.h"
 
 #include <inttypes.h>
@@ -102,19 +103,23 @@ const struct config_type_row config_table_types[] = {
 };
 /* clang-format on */
 
-/* Parses a number followed by one of the type's units, such as "8MiB" or "10s", into the unit in which the type is
- * stored, such as bytes or milliseconds. Returns false if the text is invalid or the value exceeds 64 bits. */
-static bool parse_with_unit(enum config_type type, const char *text, uint64_t *ret_value)
+/* Parses a number of days, "30" or "30d", into milliseconds. */
+static bool parse_days(struct bytes text, uint64_t *ret_ms)
 {
-    uint64_t value = 0;
-    size_t digits_len = strspn(text, "0123456789");
-    if (!number_parse(bytes_of(text, digits_len), UINT64_MAX, &value))
-        return false;
+    uint64_t days;
+    if (!number_parse(text, UINT64_MAX, &days))
+        return times_parse_duration(text, UINT64_MAX, ret_ms) && *ret_ms % CONFIG_DAY_MS == 0;
+    return !__builtin_mul_overflow(days, CONFIG_DAY_MS, ret_ms);
+}
 
-    for (const struct config_unit *unit = config_table_types[type].units; unit->name != NULL; unit++)
-        if (strcmp(unit->name, text + digits_len) == 0)
-            return !__builtin_mul_overflow(value, unit->factor, ret_value);
-    return false;
+/* Parses a value of a numeric type into the unit in which it is stored, such as bytes or milliseconds. */
+static bool parse_with_unit(enum config_type type, struct bytes text, uint64_t *ret_value)
+{
+    if (type == CONFIG_IS_SIZE)
+        return number_parse_size(text, UINT64_MAX, ret_value);
+    if (type == CONFIG_IS_TIME)
+        return times_parse_duration(text, UINT64_MAX, ret_value);
+    return type == CONFIG_IS_DAYS ? parse_days(text, ret_value) : number_parse(text, UINT64_MAX, ret_value);
 }
 
 /* Prints a number in the largest unit that expresses it exactly: a size of 2048 as "2KiB", a time of 1500 as
@@ -146,7 +151,7 @@ static enum err set_number(struct config *config, enum config_option option, con
 {
     const struct config_row *row = &config_table_rows[option];
     uint64_t value = 0;
-    if (!parse_with_unit(row->type, text, &value))
+    if (!parse_with_unit(row->type, bytes_of_string(text), &value))
         return why_set(why, ERR_BAD_CONFIG, "'%s' must be %s, not '%.*s'", row->key, config_table_types[row->type].form,
                        SHOWN_MAX_BYTES, text);
 
@@ -165,8 +170,8 @@ static enum err set_number(struct config *config, enum config_option option, con
 
 static enum err set_bool(struct config *config, enum config_option option, const char *text, struct why *why)
 {
-    bool value = strcmp(text, "true") == 0;
-    if (!value && strcmp(text, "false") != 0)
+    bool value = strcasecmp(text, "true") == 0;
+    if (!value && strcasecmp(text, "false") != 0)
         return why_set(why, ERR_BAD_CONFIG, "'%s' must be true or false, not '%.*s'", config_table_rows[option].key,
                        SHOWN_MAX_BYTES, text);
     *(bool *)field_of(config, option) = value;
@@ -186,16 +191,16 @@ static enum err check_text(const struct config_row *row, const char *text, struc
     return OK;
 }
 
-/* Returns whether `text` is one of the words in `choices`, which has the form "a|b|c". */
-static bool is_choice(const char *choices, const char *text)
+/* Returns the word of `choices`, which has the form "a|b|c", that `text` is in any case. It is empty if there is none. */
+static struct bytes find_choice(const char *choices, const char *text)
 {
     const char *word = choices;
     for (;;) {
         size_t len = strcspn(word, "|");
-        if (len == strlen(text) && memcmp(word, text, len) == 0)
-            return true;
+        if (len == strlen(text) && strncasecmp(word, text, len) == 0)
+            return bytes_of(word, len);
         if (word[len] == '\0')
-            return false;
+            return BYTES_NONE;
         word += len + 1;
     }
 }
@@ -206,18 +211,27 @@ void config_table_set_string(const char **field, const char *text)
     *field = alloc_string(text);
 }
 
-/* Checks and sets an option of type TEXT or CHOICE. For a CHOICE, row->unit has the allowed words. */
 static enum err set_text(struct config *config, enum config_option option, const char *text, struct why *why)
 {
-    const struct config_row *row = &config_table_rows[option];
-    if (row->type == CONFIG_IS_CHOICE && !is_choice(row->unit, text))
-        return why_set(why, ERR_BAD_CONFIG, "'%s' must be one of %s, not '%.*s'", row->key, row->unit, SHOWN_MAX_BYTES,
-                       text);
-
-    enum err err = row->type == CONFIG_IS_TEXT ? check_text(row, text, why) : OK;
+    enum err err = check_text(&config_table_rows[option], text, why);
     if (err == OK)
         config_table_set_string(field_of(config, option), text);
     return err;
+}
+
+/* row->unit has the allowed words. */
+static enum err set_choice(struct config *config, enum config_option option, const char *text, struct why *why)
+{
+    const struct config_row *row = &config_table_rows[option];
+    struct bytes choice = find_choice(row->unit, text);
+    if (choice.len == 0)
+        return why_set(why, ERR_BAD_CONFIG, "'%s' must be one of %s, not '%.*s'", row->key, row->unit, SHOWN_MAX_BYTES,
+                       text);
+
+    char *word = alloc_string_len((const char *)choice.data, choice.len);
+    config_table_set_string(field_of(config, option), word);
+    free(word);
+    return OK;
 }
 
 /* Splits at commas. Spaces around items and empty items are ignored. */
@@ -279,8 +293,10 @@ enum err config_table_set(struct config *config, enum config_option option, cons
     enum err err = OK;
     switch (config_table_rows[option].type) {
     case CONFIG_IS_TEXT:
-    case CONFIG_IS_CHOICE:
         err = set_text(config, option, text, why);
+        break;
+    case CONFIG_IS_CHOICE:
+        err = set_choice(config, option, text, why);
         break;
     case CONFIG_IS_NUMBER:
     case CONFIG_IS_SIZE:

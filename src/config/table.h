@@ -25,7 +25,7 @@ struct config_type_row {
     struct config_unit {
         const char *name;
         uint64_t factor;
-    } units[7]; /* for a numeric type, in ascending order; ends with a NULL name */
+    } units[7]; /* in which a numeric type is printed, ascending; ends with a NULL name */
 };
 extern const struct config_type_row config_table_types[];
 

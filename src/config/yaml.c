@@ -7,6 +7,8 @@
 #include "config/table.h"
 
 #include "base/alloc.h"
+#include "base/utf8.h"
+#include "text/lines.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,6 +21,7 @@ enum { KEY_PATH_MAX_BYTES = 200, DEPTH_MAX = 8 };
 struct loader {
     struct config *config; /* borrowed */
     const char *file_name; /* borrowed; for messages */
+    struct bytes text;     /* borrowed; the whole file */
     yaml_parser_t parser;
     yaml_event_t event;
     bool has_event;
@@ -55,6 +58,68 @@ static bool has_anchor(const yaml_event_t *event)
     return false;
 }
 
+/* Returns the name of a character in the line that looks like a space and is none, or NULL. Comments may have any. */
+static const char *find_false_space(struct bytes line)
+{
+    const uint8_t *comment = line.len == 0 ? NULL : memchr(line.data, '#', line.len);
+    if (comment != NULL)
+        line.len = (size_t)(comment - line.data);
+
+    for (size_t i = 0; i < line.len && (line.data[i] == ' ' || line.data[i] == '\t'); i++)
+        if (line.data[i] == '\t')
+            return "a tab";
+    return lines_find_invisible(line);
+}
+
+/* Reports bytes that libyaml cannot decode. It gives only their offset. */
+static enum err fail_with_encoding(struct loader *loader)
+{
+    size_t number = 0;
+    struct bytes before = bytes_of(loader->text.data, MIN(loader->parser.problem_offset + 1, loader->text.len));
+    for (; before.len > 0; number++)
+        (void)lines_take(&before);
+    return why_set(loader->why, ERR_BAD_CONFIG, "%s:%zu: %s; save the file as UTF-8", loader->file_name, number,
+                   loader->parser.problem);
+}
+
+/* Reports the syntax error of libyaml. If a false space may be the cause, that is named too, because nobody sees it. It
+ * can be in an earlier line, where libyaml has begun what it cannot end. */
+static enum err fail_with_syntax(struct loader *loader)
+{
+    const yaml_parser_t *parser = &loader->parser;
+    const yaml_mark_t *mark = &parser->problem_mark;
+    size_t first_line = parser->context != NULL ? parser->context_mark.line : mark->line;
+    char hint[128] = "";
+
+    struct bytes rest = utf8_is_valid(loader->text) ? loader->text : BYTES_NONE;
+    for (size_t i = 0; i <= mark->line && rest.len > 0; i++) {
+        const char *found = find_false_space(lines_take(&rest));
+        if (i >= first_line && found != NULL)
+            snprintf(hint, sizeof(hint), "line %zu has %s, where YAML needs plain spaces: ", i + 1, found);
+    }
+    return why_set(loader->why, ERR_BAD_CONFIG, "%s:%zu:%zu: %s%s", loader->file_name, mark->line + 1, mark->column + 1,
+                   hint, parser->problem != NULL ? parser->problem : "not YAML");
+}
+
+/* Refuses a key or value without quotes that has what a web page or a word processor leaves. YAML would take it as a
+ * part of the text, so that a path would name another directory. */
+static enum err check_plain_scalar(struct loader *loader)
+{
+    static const char *const curly_quotes[] = {"\u2018", "\u2019", "\u201c", "\u201d", "\u201e"};
+    struct bytes text = bytes_of(loader->event.data.scalar.value, loader->event.data.scalar.length);
+    const char *found = lines_find_invisible(text);
+    for (size_t i = 0; i < ARRAY_LEN(curly_quotes); i++)
+        if (bytes_has_prefix(text, bytes_of_string(curly_quotes[i])))
+            found = "a curly quote";
+    if (found == NULL)
+        return OK;
+    return add_position_to_error(loader,
+                                 why_set(loader->why, ERR_BAD_CONFIG,
+                                         "this text has %s: replace it, or put the text in straight quotes if it "
+                                         "is meant",
+                                         found));
+}
+
 /* Frees the current event, and reads the next one into loader->event. Fails on a syntax error, and on the YAML features
  * that are not supported: anchors (&name) and aliases (*name). */
 static enum err next_event(struct loader *loader)
@@ -64,16 +129,15 @@ static enum err next_event(struct loader *loader)
     loader->has_event = yaml_parser_parse(&loader->parser, &loader->event) == 1;
     if (!loader->has_event) {
         assert(loader->parser.error != YAML_MEMORY_ERROR);
-
-        const yaml_mark_t *mark = &loader->parser.problem_mark;
-        return why_set(loader->why, ERR_BAD_CONFIG, "%s:%zu:%zu: %s", loader->file_name, mark->line + 1,
-                       mark->column + 1, loader->parser.problem != NULL ? loader->parser.problem : "not YAML");
+        return loader->parser.error == YAML_READER_ERROR ? fail_with_encoding(loader) : fail_with_syntax(loader);
     }
 
     if (loader->event.type == YAML_ALIAS_EVENT)
         return fail_at_event(loader, "aliases are not supported");
     if (has_anchor(&loader->event))
         return fail_at_event(loader, "anchors are not supported");
+    if (loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.style == YAML_PLAIN_SCALAR_STYLE)
+        return check_plain_scalar(loader);
     return OK;
 }
 
@@ -260,7 +324,8 @@ static enum err read_stream(struct loader *loader)
 enum err config_yaml_load(struct config *config, const char *path, struct bytes text, struct why *why)
 {
     struct why fallback_why = {0};
-    struct loader loader = {.config = config, .file_name = path, .why = why != NULL ? why : &fallback_why};
+    struct loader loader = {
+        .config = config, .file_name = path, .text = text, .why = why != NULL ? why : &fallback_why};
     int status = yaml_parser_initialize(&loader.parser);
     assert(status == 1 && "out of memory");
     yaml_parser_set_input_string(&loader.parser, text.data, text.len);

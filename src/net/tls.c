@@ -18,6 +18,7 @@
 
 #include "base/alloc.h"
 #include "sys/clock.h"
+#include "sys/file.h"
 #include "sys/log.h"
 #include "sys/thread.h"
 
@@ -241,9 +242,46 @@ static enum err load_revocation_lists(const struct net_tls *tls, SSL_CTX *contex
     return OK;
 }
 
+/* Refuses a file that OpenSSL would read without a limit, or of which it would silently skip a part, such as a
+ * revocation list that was appended in UTF-16. If the file cannot be read, OpenSSL says so later. */
+static enum err check_file(const char *path, struct why *why)
+{
+    enum { FILE_MAX_BYTES = 16 * 1024 * 1024 };
+    struct buf text = BUF_INIT;
+    const char *problem =
+        file_read(path, FILE_MAX_BYTES, &text, NULL) == ERR_TOO_LARGE ? "is larger than 16 MiB" : NULL;
+    size_t line_start = 0, indent = 0;
+    for (size_t i = 0; i < text.len && problem == NULL; i++) {
+        struct bytes rest = bytes_of(text.data + i, text.len - i);
+        if (rest.data[0] == '\0')
+            problem = "has a zero byte, as DER and UTF-16 have: save it as PEM in UTF-8";
+        else if (bytes_has_prefix(rest, bytes_of_string("\r-----END")))
+            problem = "has lines that end with CR alone: save it with LF or CR LF";
+        else if (indent > 0 && i == line_start + indent && bytes_has_prefix(rest, bytes_of_string("-----BEGIN")))
+            problem = "has an indented part: remove the spaces at the start of its lines";
+
+        if (rest.data[0] == '\n') {
+            line_start = i + 1;
+            indent = 0;
+        } else if (i == line_start + indent && (rest.data[0] == ' ' || rest.data[0] == '\t')) {
+            indent++;
+        }
+    }
+
+    if (text.len > 0)
+        explicit_bzero(text.data, text.len); /* it may be a key */
+    buf_done(&text);
+    return problem == NULL ? OK : why_set(why, ERR_BAD_CONFIG, "%s %s", path, problem);
+}
+
 /* Loads all files into the context, and checks this node's certificate. */
 static enum err fill_context(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
+    const char *paths[] = {tls->authority_path, tls->revoked_path, tls->certificate_path, tls->key_path};
+    for (size_t i = 0; i < ARRAY_LEN(paths); i++)
+        if (paths[i] != NULL && check_file(paths[i], why) != OK)
+            return ERR_BAD_CONFIG;
+
     set_session_options(context);
     if (SSL_CTX_load_verify_locations(context, tls->authority_path, NULL) != 1)
         return explain_bad_file(why, tls->authority_path, "not a CA certificate");

@@ -80,8 +80,8 @@ static bool is_duration(const char *text)
 
 static enum err set_switch(const struct flag *flag, const char *text, struct why *why)
 {
-    bool is_true = strcmp(text, "true") == 0;
-    if (!is_true && strcmp(text, "false") != 0)
+    bool is_true = strcasecmp(text, "true") == 0;
+    if (!is_true && strcasecmp(text, "false") != 0)
         return why_set(why, ERR_BAD_PARAMETER, "--%s must be true or false, not '%.60s'", flag->name, text);
     *(bool *)flag->target = is_true;
     return OK;

@@ -7,6 +7,7 @@
 #include "ctl/common/show.h"
 #include "msg/backup.h"
 #include "sys/file.h"
+#include "text/lines.h"
 #include "wire/level.h"
 
 #include <errno.h>
@@ -149,9 +150,12 @@ static int read_backup(const char *path, bool checks_rows, bool shows_progress, 
     return err == OK ? CTL_OK : ctl_fail(CTL_REFUSED, "'%s': %s", path, why.text);
 }
 
-/* Returns whether a manifest has a cluster id of hex digits, and a log index for each slot. */
+/* Returns whether a manifest has a kind, a cluster id of hex digits, and a log index for each slot. */
 static bool is_valid_manifest(const json_t *manifest)
 {
+    if (!manifest_is_full(manifest) && strcmp(jtree_get_text(manifest, "kind", ""), "differential") != 0)
+        return false;
+
     const char *identity = jtree_get_text(manifest, "cluster_id", "");
     if (identity[0] == '\0' || identity[strspn(identity, "0123456789abcdef")] != '\0')
         return false;
@@ -165,16 +169,23 @@ static bool is_valid_manifest(const json_t *manifest)
 
 int manifest_read(const char *path, json_t **ret)
 {
-    /* A manifest is small and begins with a brace. Any other file is read as a backup. */
+    /* A manifest is small, and has a brace first, or a byte order mark of UTF-16. Any other file is read as a backup. */
     struct buf text = BUF_INIT;
-    bool is_json =
-        file_read(path, MANIFEST_MAX_BYTES, &text, /* why */ NULL) == OK && text.len > 0 && text.data[0] == '{';
+    struct why why = {0};
+    bool is_small = file_read(path, MANIFEST_MAX_BYTES, &text, /* why */ NULL) == OK;
+    struct bytes json = is_small ? lines_trim(buf_bytes(&text)) : BYTES_NONE;
+    bool is_text = json.len > 0 && (json.data[0] == '{' || json.data[0] >= 0xfe);
 
     int code = CTL_OK;
-    if (!is_json)
+    if (!is_text)
         code = read_backup(path, /* checks_rows */ false, /* shows_progress */ false, ret);
-    else if (jtree_parse(buf_bytes(&text), ret, /* why */ NULL) != OK || !is_valid_manifest(*ret))
-        code = ctl_fail(CTL_REFUSED, "'%s' is not the manifest of a backup", path);
+    else if (lines_check_encoding("it", json, &why) != OK || jtree_parse(json, ret, &why) != OK)
+        code = ctl_fail(CTL_REFUSED, "'%s' is not the manifest of a backup: %s", path, why.text);
+    else if (!is_valid_manifest(*ret))
+        code = ctl_fail(CTL_REFUSED,
+                        "'%s' is not the manifest of a backup: its 'kind', 'cluster_id', 'slot_count' or 'log_indexes' "
+                        "is missing or changed",
+                        path);
     buf_done(&text);
     return code;
 }

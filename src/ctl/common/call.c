@@ -17,15 +17,22 @@
 
 #include "text/jwrite.h"
 
-/* Escapes control characters, so that text from a server cannot control the terminal. */
-static void vprint_stderr(const char *format, va_list args)
+/* Escapes control characters, so that text from a server cannot control the terminal. With is_one_line, line ends are
+ * escaped too, so that a quoted name cannot pass for another message. */
+PRINTF_LIKE(3, 0) static void vprint_stderr(const char *prefix, bool is_one_line, const char *format, va_list args)
 {
     char *text;
     struct buf safe = BUF_INIT;
     int len = vasprintf(&text, format, args);
     assert(len >= 0); /* out of memory */
 
-    utf8_append_escaped(&safe, bytes_of_string(text));
+    char *rest = text;
+    buf_append_string(&safe, prefix);
+    while (rest != NULL) {
+        utf8_append_escaped(&safe, bytes_of_string(strsep(&rest, is_one_line ? "\n" : "")));
+        buf_append_string(&safe, rest != NULL ? "\\n" : "");
+    }
+    buf_append_string(&safe, is_one_line ? "\n" : "");
     fputs(buf_string(&safe), stderr);
     free(text);
     buf_done(&safe);
@@ -35,22 +42,23 @@ void ctl_print_stderr(const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    vprint_stderr(format, args);
+    vprint_stderr(/* prefix */ "", /* is_one_line */ false, format, args);
     va_end(args);
 }
 
-__attribute__((format(printf, 1, 0))) static void vprint_message(const char *format, va_list args)
+void ctl_print_line(const char *format, ...)
 {
-    fputs("lethectl: ", stderr);
-    vprint_stderr(format, args);
-    fputc('\n', stderr);
+    va_list args;
+    va_start(args, format);
+    vprint_stderr(/* prefix */ "", /* is_one_line */ true, format, args);
+    va_end(args);
 }
 
 int ctl_fail(int code, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    vprint_message(format, args);
+    vprint_stderr("lethectl: ", /* is_one_line */ true, format, args);
     va_end(args);
     return code;
 }
@@ -59,7 +67,7 @@ void ctl_notice(const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    vprint_message(format, args);
+    vprint_stderr("lethectl: ", /* is_one_line */ true, format, args);
     va_end(args);
 }
 

@@ -157,7 +157,9 @@ int ctl_run_full_sync(struct ctl *ctl);
 
 /* Prints on stderr. Terminal control characters are replaced by escape sequences. */
 void ctl_print_stderr(const char *format, ...) PRINTF_LIKE(1, 2);
-/* Prints "lethectl: ..." as a line on stderr, like ctl_print_stderr, and returns code. */
+/* Prints exactly one line on stderr: line ends in the text are escaped too. */
+void ctl_print_line(const char *format, ...) PRINTF_LIKE(1, 2);
+/* Prints "lethectl: ..." as a line on stderr, like ctl_print_line, and returns code. */
 int ctl_fail(int code, const char *format, ...) PRINTF_LIKE(2, 3);
 /* Prints a line like ctl_fail, for a warning or advice that does not decide the exit code. */
 void ctl_notice(const char *format, ...) PRINTF_LIKE(1, 2);

@@ -20,6 +20,7 @@
 #include "sys/file.h"
 #include "text/jvalue.h"
 #include "text/jwrite.h"
+#include "text/lines.h"
 #include "text/times.h"
 
 enum { KEYS_MAX_BYTES = 64 * 1024 * 1024, SALT_FILE_MAX_BYTES = 4096 };
@@ -130,36 +131,20 @@ static struct bytes join_users(const json_t *users, struct arena *arena)
     return count == 0 ? BYTES_NONE : selection_join_users(names, count, arena);
 }
 
-static bool is_blank(uint8_t c)
-{
-    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
-}
-
-/* Returns text without what an editor adds: a byte order mark, and white space at both ends. */
-static struct bytes trim(struct bytes text)
-{
-    text = utf8_skip_bom(text);
-    size_t from = 0, to = text.len;
-    while (from < to && is_blank(text.data[from]))
-        from++;
-    while (from < to && is_blank(text.data[to - 1]))
-        to--;
-
-    return from == to ? BYTES_NONE : bytes_of(text.data + from, to - from);
-}
-
 int ctl_read_salt(const char *path, struct buf *salt)
 {
     struct buf salt_path = BUF_INIT, text = BUF_INIT;
     struct why why = {.text = ""};
     buf_printf(&salt_path, "%s" CTL_SALT_SUFFIX, path);
     enum err err = file_read(buf_string(&salt_path), SALT_FILE_MAX_BYTES, &text, &why);
+    if (err == OK)
+        err = lines_check_encoding(buf_string(&salt_path), buf_bytes(&text), &why);
 
     int code = CTL_OK;
-    if (err == OK && certificate_is_salt(trim(buf_bytes(&text))))
-        buf_append_bytes(salt, trim(buf_bytes(&text)));
+    if (err == OK && certificate_is_salt(lines_trim(buf_bytes(&text))))
+        buf_append_bytes(salt, lines_trim(buf_bytes(&text)));
     else if (err == OK)
-        code = ctl_fail(CTL_LOCAL_ERROR, "%s must have only %d hex digits", buf_string(&salt_path),
+        code = ctl_fail(CTL_LOCAL_ERROR, "%s must have only %d hex digits, in lower case", buf_string(&salt_path),
                         CERTIFICATE_SALT_DIGITS);
     else if (err != ERR_NOT_FOUND)
         code = ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
@@ -208,8 +193,11 @@ static int read_given_time(const char *text, const char *name, uint64_t *ret_ms)
     if (text == NULL)
         return CTL_OK;
 
-    if (text[0] == '-' || !times_parse(bytes_of_string(text), /* now_ms */ 0, ret_ms))
-        return ctl_fail(CTL_USAGE, "--%s must be a fixed time: RFC 3339, or milliseconds since 1970", name);
+    struct why why;
+    if (text[0] == '-')
+        return ctl_fail(CTL_USAGE, "%s must be a fixed time, like 2026-01-31 or 2026-01-31T09:30:00Z", name);
+    if (times_read(name, bytes_of_string(text), /* now_ms */ 0, TIMES_DAY_START, ret_ms, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
     *ret_ms = MAX(*ret_ms, 1); /* as a job records it, because 0 means no condition */
     return CTL_OK;
 }
@@ -219,8 +207,8 @@ static int read_given_limits(const struct ctl_flags *flags, struct selection *re
 {
     if (flags->has_channel_type)
         ret->channel_type = type_filter_of((int)flags->channel_type);
-    int code = read_given_time(flags->since, "since", &ret->since_ms);
-    return code == CTL_OK ? read_given_time(flags->before, "before", &ret->before_ms) : code;
+    int code = read_given_time(flags->since, "--since", &ret->since_ms);
+    return code == CTL_OK ? read_given_time(flags->before, "--before", &ret->before_ms) : code;
 }
 
 /* Returns why a job was not for exactly the given conditions, or NULL if it was. */
@@ -576,13 +564,22 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
     return code;
 }
 
-int ctl_read_keys(const struct ctl *ctl, struct buf *keys)
+static int read_key_file(const struct ctl *ctl, struct buf *keys)
 {
     const char *file = ctl->flags.keys;
     struct why why = {.text = ""};
     if (file != NULL && file_read(file, KEYS_MAX_BYTES, keys, &why) != OK)
         return ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
     return CTL_OK;
+}
+
+int ctl_read_keys(const struct ctl *ctl, struct buf *keys)
+{
+    struct why why = {.text = ""};
+    int code = read_key_file(ctl, keys);
+    if (code == CTL_OK && ctl->flags.keys != NULL && certificate_check_key_file(buf_bytes(keys), &why) != OK)
+        return ctl_fail(CTL_LOCAL_ERROR, "%s: %s", ctl->flags.keys, why.text);
+    return code;
 }
 
 int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, const struct erase_report *report)
@@ -616,7 +613,7 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
 int ctl_run_certificate_verify(struct ctl *ctl)
 {
     struct buf keys = BUF_INIT;
-    int code = ctl_read_keys(ctl, &keys);
+    int code = read_key_file(ctl, &keys); /* if it has no keys, the verdict says so */
     if (code == CTL_OK)
         code = ctl_verify_certificate(ctl, ctl->words[0], buf_bytes(&keys), /* report */ NULL);
     buf_done(&keys);

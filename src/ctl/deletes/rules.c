@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "client/url.h"
+#include "ctl/common/cutoffs.h"
 #include "ctl/deletes/named.h"
 
 static void add_row(struct client_table *table, const json_t *rule)
@@ -63,11 +64,17 @@ static int show_or_confirm(struct ctl *ctl, const json_t *counts, const char *qu
     if (held > 0)
         buf_printf(&text, ", and %s when a legal hold is lifted", client_plural(held, "message").text);
 
+    /* The reply for a channel has the limits that would be in force, and that for a rule has the rule. */
+    const json_t *in_force = json_object_get(counts, "in_force");
+    ctl_append_ages(in_force != NULL ? in_force : counts, "\n", &text);
+
     if (ctl->flags.is_dry_run) {
         buf_put_u8(&text, '\n');
         code = ctl->is_json ? ctl_write_tree(ctl, counts, /* list */ NULL) : ctl_write(buf_bytes(&text));
     } else if (messages > 0 || held > 0) {
         code = ctl_confirm(ctl, buf_string(&text), question);
+    } else if (ctl->flags.max_age != NULL || ctl->flags.max_idle != NULL) {
+        ctl_print_stderr("%s\n", buf_string(&text)); /* 6m for six months would delete the messages to come */
     }
 
     buf_done(&text);

@@ -6,9 +6,11 @@
 #include <inttypes.h>
 
 #include "client/url.h"
+#include "ctl/common/cutoffs.h"
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
 #include "ctl/common/users.h"
+#include "sys/clock.h"
 
 static void append_user_argument(const struct ctl *ctl, struct buf *out)
 {
@@ -25,13 +27,11 @@ static void append_sender(const struct ctl *ctl, struct buf *out)
     }
 }
 
-/* Appends the times of the command line, as in " since -1h". Without them, a result would seem to cover a whole user. */
-static void append_times(const struct ctl_flags *flags, struct buf *out)
+/* Appends the cut-offs of `reply`, a count or a job. Without them, a result would seem to cover a whole user. */
+static void append_times(const struct ctl_flags *flags, const json_t *reply, struct buf *out)
 {
-    if (flags->since != NULL)
-        buf_printf(out, " since %s", flags->since);
-    if (flags->before != NULL)
-        buf_printf(out, "%s before %s", flags->since != NULL ? " and" : "", flags->before);
+    ctl_append_cutoffs(flags, jtree_get_u64(reply, "since_timestamp", 0), jtree_get_u64(reply, "before_timestamp", 0),
+                       out);
 }
 
 /* Appends ": 2/room-1, 2/room-2, ..." if `counts` has examples of its channels. */
@@ -73,7 +73,7 @@ void selected_append_counts(const struct ctl *ctl, const json_t *counts, struct 
     buf_append_string(out, client_plural(jtree_get_u64(counts, "message_count", 0), "message").text);
     if (!has_parts)
         append_sender(ctl, out);
-    append_times(&ctl->flags, out);
+    append_times(&ctl->flags, counts, out);
     buf_printf(out, " in %s, %s", client_plural(channels, "channel").text,
                client_size_text(jtree_get_u64(counts, "bytes", 0), size));
 
@@ -186,7 +186,7 @@ static int show_deleted(struct ctl *ctl, const json_t *job)
 
     buf_printf(&out, "deleted %s", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
     append_sender(ctl, &out);
-    append_times(&ctl->flags, &out);
+    append_times(&ctl->flags, job, &out);
     buf_printf(&out,
                " on all nodes\nfor a certificate, when they are also removed from all files: "
                "lethectl certificate get %s\n",
@@ -223,6 +223,16 @@ json_t *selected_delete_body(const struct ctl_flags *flags, json_t *selector, co
     return body;
 }
 
+/* Sets a time of the selector to the one that the question has shown. A relative time would move while the user reads. */
+static void pin_time(json_t *selector, const char *name, uint64_t shown_ms)
+{
+    char text[CLOCK_TEXT_SIZE];
+    if (shown_ms == 0)
+        return;
+    clock_format(shown_ms, text);
+    json_object_set_new(selector, name, jtree_text(text));
+}
+
 int selected_preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_be_resuming)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -240,6 +250,8 @@ int selected_preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_be_
         json_object_set_new(counts, "unmatched_from_uids", json_array());
     if (code == CTL_OK)
         code = flags->is_dry_run ? show_counts(ctl, verb, counts) : confirm_job(ctl, verb, counts, question);
+    pin_time(selector, "since", jtree_get_u64(counts, "since_timestamp", 0));
+    pin_time(selector, "before", jtree_get_u64(counts, "before_timestamp", 0));
     json_decref(counts);
     return code;
 }

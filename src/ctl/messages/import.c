@@ -145,6 +145,7 @@ static int run_import(struct import *import)
     json_decref(import->expiry.holds);
     free(import->strays.lines);
     buf_done(&import->text);
+    buf_done(&import->raw);
     return code;
 }
 

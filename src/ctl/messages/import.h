@@ -172,6 +172,9 @@ struct import {
     /* Used only by the main thread: */
     FILE *in;
     uint64_t line, bytes;                             /* read so far */
+    uint64_t blank_lines_ahead;                       /* read with the previous line, and not counted yet */
+    bool has_read_text;                               /* a line that is not blank */
+    struct buf raw;                                   /* the current line */
     struct map *targets;                              /* owned; type and id -> struct import_target */
     struct import_target *first_target, *last_target; /* all targets, in the order of the input */
     const struct ctl_channel *fixed_channel;          /* the channel given by --channel, or NULL */
@@ -220,6 +223,13 @@ static inline uint64_t progress_of(const struct import *import)
 {
     return import->progress.total != 0 ? import->bytes : import->line;
 }
+
+/* ---- import_lines.c ------------------------------------------------------------------------ */
+
+/* Reads the next line, and counts it. *ret_text is without the white space around it, and valid until the next call. Of
+ * a line that is too long, it is only the start. Returns false at the end of the input, or after it has stopped the
+ * import. */
+bool import_next_line(struct import *import, struct bytes *ret_text, bool *ret_is_too_long);
 
 /* ---- import_results.c ---------------------------------------------------------------------- */
 

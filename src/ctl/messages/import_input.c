@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the input of `lethectl import`, one JSON object on each line, and hands the lines in batches to the threads
+/* Parses the lines of `lethectl import`, which have one JSON object each, and hands them in batches to the threads
  * that send them to the server.
  * Thread: main. */
 #include "ctl/messages/import.h"
@@ -9,10 +9,10 @@
 #include "ctl/messages/settings.h"
 #include "sys/clock.h"
 #include "text/jwrite.h"
+#include "text/lines.h"
 #include "text/times.h"
 #include "text/words.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -265,14 +265,13 @@ static void add_waiting_line(struct import *import, const struct import_item *it
     import->waiting_bytes += sizeof(*waiting) + text.len;
 }
 
-/* Returns a line's member `timestamp`, which must be a number of milliseconds since 1970, or 0 if it is not valid.
- * (times_parse needs now_ms only for relative times such as "-1h", which are not numbers.) */
-static uint64_t read_time(const struct jvalue *time)
+/* Returns a line's member `timestamp`, which must be a number of milliseconds since 1970, or 0 if it is not valid. */
+static uint64_t read_time(const struct jvalue *time, const struct import_item *item)
 {
     uint64_t time_ms = 0;
-    if (!time->is_integer || !times_parse(time->raw, /* now_ms */ 0, &time_ms))
+    if (!time->is_integer || !times_parse_ms(time->raw, &time_ms))
         return 0;
-    return time_ms;
+    return times_may_be_date(time_ms) && !import_has_seq(item) ? 0 : time_ms;
 }
 
 /* Gives an item the timestamp and the import position with which it will be sent. For example, the times 5, 5, 7 give
@@ -287,7 +286,7 @@ static void set_import_position(const struct import *import, const struct jvalue
     const struct jvalue *timestamp = jvalue_find(line, "timestamp");
     bool has_time = timestamp != NULL && timestamp->kind != JVALUE_NULL;
     if (has_time)
-        item->time_ms = read_time(timestamp);
+        item->time_ms = read_time(timestamp, item);
 
     /* A line with a time in the future is an error. A real import then skips the rest of the channel, but a dry run
      * goes on to check it. So a dry run keeps the future time out of channel_position. Otherwise all following lines
@@ -456,6 +455,14 @@ static void fail_line(struct import *import, const struct import_target *target,
     import_fail_lines(import, import->line, import->line, CTL_LOCAL_ERROR, why->text);
 }
 
+/* Parses the line of a setting. Its values are counted first, because jansson has no limit on their memory. */
+static enum err parse_setting(struct import *import, struct bytes text, json_t **ret, struct why *why)
+{
+    const struct jvalue *unused;
+    enum err err = jvalue_parse(text, /* node_depth */ JVALUE_MAX_DEPTH - 1, &import->arena, &unused, why);
+    return err == OK ? jtree_parse(text, ret, why) : err;
+}
+
 /* Keeps a setting until the messages are stored, because it could delete or refuse them. target: the channel whose
  * limits it has, or NULL for a setting of the whole cluster. */
 static void defer_setting(struct import *import, struct deferred_settings *list, struct bytes text,
@@ -465,7 +472,7 @@ static void defer_setting(struct import *import, struct deferred_settings *list,
     struct why why = {0};
 
     /* Parse the text again, because the result of parse_line lasts only until the next line. */
-    if (jtree_parse(text, &setting.json, &why) != OK) {
+    if (parse_setting(import, text, &setting.json, &why) != OK) {
         fail_line(import, target, &why);
         return;
     }
@@ -488,7 +495,7 @@ static bool apply_protection(struct import *import, struct bytes text, struct im
     struct why why = {0};
     int code = CTL_LOCAL_ERROR; /* the exit code if the text cannot be parsed */
 
-    if (jtree_parse(text, &json, &why) == OK) {
+    if (parse_setting(import, text, &json, &why) == OK) {
         setting.line = json;
         code = ctl_import_setting(&setting);
     }
@@ -520,12 +527,12 @@ static const struct jvalue *parse_line(struct import *import, struct bytes text,
 {
     const struct jvalue *line = NULL;
     arena_clear(&import->arena);
-    if (text.len > LINE_MAX_BYTES) {
-        why_set(why, ERR_TOO_LARGE, "longer than 8 MiB");
-        return NULL;
-    }
     if (jvalue_parse(text, /* node_depth */ 1, &import->arena, &line, why) != OK) {
-        why_wrap(why, "not JSON");
+        const char *invisible = lines_find_invisible(text);
+        if (invisible != NULL)
+            why_wrap(why, "not JSON, and it has %s", invisible);
+        else
+            why_wrap(why, "not JSON");
         return NULL;
     }
     if (line->kind != JVALUE_OBJECT) {
@@ -586,31 +593,14 @@ static bool hand_over_all_batches(struct import *import)
     return may_continue;
 }
 
-/* Returns a line from getline without its leading spaces and its newline. A blank line becomes empty. With
- * may_have_bom, a UTF-8 byte order mark at the start is removed too. */
-static struct bytes trim_line(const char *raw, size_t len, bool may_have_bom)
-{
-    bool has_byte_order_mark = may_have_bom && strncmp(raw, "\xef\xbb\xbf", 3) == 0;
-    size_t start = has_byte_order_mark ? 3 : 0;
-    start += strspn(raw + start, " \t\r\n");
-
-    if (start == len)
-        return BYTES_NONE;
-    size_t end = raw[len - 1] == '\n' ? len - 1 : len;
-    return bytes_of(raw + start, end - start);
-}
-
 void import_read_all(struct import *import)
 {
-    char *raw = NULL;
-    size_t raw_size = 0;
-    ssize_t len;
-
-    while ((len = getline(&raw, &raw_size, import->in)) >= 0) {
-        import->line++;
-        import->bytes += (uint64_t)len;
-        struct bytes text = trim_line(raw, (size_t)len, /* may_have_bom */ import->line == 1);
-        if (text.len > 0 && !process_line(import, text))
+    struct bytes text;
+    bool is_too_long;
+    while (import_next_line(import, &text, &is_too_long)) {
+        if (is_too_long)
+            fail_line(import, /* target */ NULL, &(struct why){ERR_TOO_LARGE, "longer than 8 MiB"});
+        else if (text.len > 0 && !process_line(import, text))
             break;
 
         /* Send partly filled batches now and then, so that their lines do not wait for the end of the input. */
@@ -618,13 +608,9 @@ void import_read_all(struct import *import)
             break;
     }
 
-    if (len < 0 && !feof(import->in))
-        import_stop(import, ctl_fail(CTL_LOCAL_ERROR, "cannot read: %s", strerror(errno)));
-
     /* No later timestamp can come. Lines that still wait because of a stray line fail; other waiting lines are sent. */
     for (struct import_target *target = import->first_target; target != NULL; target = target->next)
         flush_waiting(import, target);
     report_unsent(import); /* failed lines are reported in ranges, and the last range is still open */
     hand_over_all_batches(import);
-    free(raw);
 }

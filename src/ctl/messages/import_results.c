@@ -60,9 +60,9 @@ void import_fail_lines(struct import *import, uint64_t first, uint64_t last, int
         import->exit_code = code;
 
     if (first == last)
-        ctl_print_stderr("line %" PRIu64 ": %s\n", first, text);
+        ctl_print_line("line %" PRIu64 ": %s", first, text);
     else
-        ctl_print_stderr("lines %" PRIu64 " to %" PRIu64 ": %s\n", first, last, text);
+        ctl_print_line("lines %" PRIu64 " to %" PRIu64 ": %s", first, last, text);
     mutex_unlock(&import->mutex);
 }
 
@@ -140,11 +140,11 @@ static bool print_stopped_channels(const struct import *import)
     bool has_own_failure = false;
     for (const struct import_target *target = import->first_target; target != NULL; target = target->next) {
         if (target->failed_line != 0)
-            ctl_print_stderr("channel %u/%s has stopped at line %" PRIu64 "\n", target->channel.type, target->id,
-                             target->failed_line);
+            ctl_print_line("channel %u/%s has stopped at line %" PRIu64 "", target->channel.type, target->id,
+                           target->failed_line);
         else if (target->is_stopped_by_stray)
-            ctl_print_stderr("channel %u/%s has stopped, because line %" PRIu64 " may belong to it\n",
-                             target->channel.type, target->id, target->stray_line);
+            ctl_print_line("channel %u/%s has stopped, because line %" PRIu64 " may belong to it", target->channel.type,
+                           target->id, target->stray_line);
         has_own_failure = has_own_failure || target->failed_line != 0;
     }
     return has_own_failure;
@@ -183,7 +183,8 @@ int import_report(struct import *import, uint64_t started_ms)
         print_advice(import);
 
     if (import->has_stopped)
-        ctl_fail(import->exit_code, "stopped; to continue, repeat the command"); /* only prints */
+        ctl_notice("stopped; to continue, %srepeat the command",
+                   import->exit_code == CTL_LOCAL_ERROR ? "remove the cause and " : "");
     if (import->exit_code != CTL_OK)
         return import->exit_code;
 

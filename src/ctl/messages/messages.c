@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { STDIN_MAX_BYTES = 8 * 1024 * 1024 };
+enum { STDIN_MAX_BYTES = 8 * 1024 * 1024 }; /* the largest body that a server can accept */
 
 /* Appends all of standard input to out. Fails if that is more than STDIN_MAX_BYTES. */
 static int read_stdin(struct buf *out)
@@ -28,6 +28,21 @@ static int read_stdin(struct buf *out)
 
 /* ---- send ------------------------------------------------------------------------------------ */
 
+/* Appends a payload as a JSON string. Returns false, and appends nothing, if that cannot hold it: if it is not UTF-8,
+ * or if the escapes make it too long for any request, although the server may accept a message of its size. */
+static bool append_text(struct bytes payload, struct buf *body)
+{
+    enum { OTHER_MEMBERS_BYTES = 8192 };
+    size_t start = body->len;
+    if (!utf8_is_valid(payload))
+        return false;
+    jwrite_string(body, payload);
+    if (body->len <= STDIN_MAX_BYTES - OTHER_MEMBERS_BYTES)
+        return true;
+    body->len = start;
+    return false;
+}
+
 /* Begins the body of a send or an edit: appends the opening brace, "payload" and "payload_encoding". The flag
  * --encoding says in which form the user has given the payload: utf8 (the default), json or base64. */
 static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *body)
@@ -37,19 +52,19 @@ static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *bod
 
     buf_append_string(body, "{\"payload\":");
     if (strcmp(encoding, "json") == 0) {
-        struct jvalue *json = NULL;
-        if (client_json_read(payload, &json, &why) != OK)
-            return ctl_fail(CTL_USAGE, "the payload is %s", why.text /* "not JSON: ..." */);
-        client_json_free(json); /* it was parsed only to check it */
+        const struct jvalue *unused;
+        struct arena arena;
+        arena_init(&arena);
+        enum err err = jvalue_parse(payload, /* node_depth: only check it */ 0, &arena, &unused, &why);
+        arena_done(&arena);
+        if (err != OK)
+            return ctl_fail(CTL_USAGE, "the payload is not JSON: %s", why.text);
         buf_append_bytes(body, payload);
     } else if (strcmp(encoding, "base64") == 0) {
         jwrite_string(body, payload); /* the user has already encoded it */
     } else if (strcmp(encoding, "utf8") != 0) {
         return ctl_fail(CTL_USAGE, "--encoding must be utf8, json or base64, not '%s'", encoding);
-    } else if (utf8_is_valid(payload)) {
-        jwrite_string(body, payload);
-    } else {
-        /* The payload was given as text, but is not valid UTF-8, so a JSON string cannot hold it. */
+    } else if (!append_text(payload, body)) {
         encoding = "base64";
         buf_append_string(body, "\"");
         base64_append(body, payload);

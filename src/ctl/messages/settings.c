@@ -8,6 +8,7 @@
 
 #include "client/table.h"
 #include "client/url.h"
+#include "ctl/common/cutoffs.h"
 #include "text/times.h"
 
 #include <string.h>
@@ -20,8 +21,7 @@ static json_t *copy_non_null_members(const json_t *object, const char *prefix)
 {
     json_t *ret = json_object(), *value;
     const char *name;
-    json_object_foreach((json_t *)object, name, value)
-    {
+    json_object_foreach ((json_t *)object, name, value) {
         if (!json_is_null(value) && strncmp(name, prefix, strlen(prefix)) == 0)
             json_object_set(ret, name, value);
     }
@@ -249,8 +249,7 @@ static int check_against_existing_take(struct ctl_setting *setting, json_t *exis
     json_t *imported_non_null = copy_non_null_members(imported, /* prefix */ ""), *value;
     const char *name;
     bool is_same = json_object_size(existing) == json_object_size(imported_non_null);
-    json_object_foreach(imported_non_null, name, value)
-    {
+    json_object_foreach (imported_non_null, name, value) {
         is_same = is_same && is_same_value(name, value, json_object_get(existing, name));
     }
 
@@ -319,8 +318,9 @@ static int check_rule_deletes_nothing(struct ctl_setting *setting, const char *p
 
     if (code != CTL_OK || messages == 0)
         return code;
-    buf_printf(&setting->problem, "the rule would delete %s now; --yes sets it",
+    buf_printf(&setting->problem, "the rule would delete %s now; --yes sets it.",
                client_plural(messages, "message").text);
+    ctl_append_ages(body, " ", &setting->problem);
     return CTL_REFUSED;
 }
 
@@ -477,8 +477,7 @@ int ctl_import_setting(struct ctl_setting *setting)
     /* The members of a setting are passed on to the server. With "dry_run", it would report success and set nothing. */
     const char *kind;
     json_t *members;
-    json_object_foreach((json_t *)line, kind, members)
-    {
+    json_object_foreach ((json_t *)line, kind, members) {
         if (json_object_get(members, "dry_run") != NULL)
             return refuse(setting, "a setting cannot have 'dry_run'");
     }

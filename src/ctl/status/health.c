@@ -134,7 +134,7 @@ static int wait_until_healthy(struct ctl *ctl)
     else if (is_healthy)
         code = ctl_write(buf_bytes(&line));
     if (code == CTL_OK && !is_healthy)
-        code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s\n'lethectl status' shows the details",
+        code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s 'lethectl status' shows the details",
                         buf_string(&summary));
 
     buf_done(&line);

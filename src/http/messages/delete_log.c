@@ -565,9 +565,7 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
     if (err == OK)
         err = query_number(&req->query, "since_index", 0, HTTP_MAX_INTEGER, &query->since_index, why);
     if (err == OK)
-        err = query_time(&req->query, "since", node_time_ms(http_node(req->http)), &query->since_ms, why);
-    if (err == OK)
-        err = query_time(&req->query, "until", node_time_ms(http_node(req->http)), &query->until_ms, why);
+        err = query_period(&req->query, node_time_ms(http_node(req->http)), &query->since_ms, &query->until_ms, why);
     if (err == OK)
         err = query_text(&req->query, "operator", DELETE_TEXT_MAX_BYTES, &query->operator_name, why);
     if (err == OK)

@@ -23,6 +23,14 @@ void delete_reply_write_ranges(struct buf *buf, const char *name, const struct r
     buf_put_u8(buf, ']');
 }
 
+void delete_reply_write_times(struct buf *buf, uint64_t since_ms, uint64_t before_ms)
+{
+    if (since_ms != 0)
+        jwrite_member_u64(buf, "since_timestamp", since_ms);
+    if (before_ms != 0 && before_ms != UINT64_MAX)
+        jwrite_member_u64(buf, "before_timestamp", before_ms);
+}
+
 /* Returns whether a node is known to have applied log_index. Only the leader hears from the other replicas. Any
  * other node knows only about itself and about the node that ran the command. */
 static bool has_applied(const struct request *req, const struct node_slot *slot, node_id node, uint64_t log_index)

@@ -17,5 +17,8 @@ void delete_reply_write_replicas(struct request *req, uint64_t log_index);
  * made the delete or begun the job. Its purge comes later, so the value is false. Otherwise it is null: there is
  * nothing to purge, or an earlier request has made the delete, and only the status knows how far it is. */
 void delete_reply_write_purged(struct buf *buf, bool is_new);
+/* Writes `since_timestamp` and `before_timestamp`, which show how the times of a request were read. A time of 0 or
+ * UINT64_MAX is no limit, and is left out. */
+void delete_reply_write_times(struct buf *buf, uint64_t since_ms, uint64_t before_ms);
 
 #endif

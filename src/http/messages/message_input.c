@@ -215,12 +215,20 @@ static enum err read_channel(struct request *req, struct message_input *item, co
  * message at once. name is for the error. */
 static enum err parse_time(const char *name, struct bytes text, uint64_t *ret_ms, struct why *why)
 {
-    /* times_parse refuses a number that is implausible as milliseconds. But it also accepts dates and durations, so
-     * number_parse first ensures that the text has only digits. */
-    if (number_parse(text, UINT64_MAX, ret_ms) && *ret_ms != 0 && times_parse(text, /* now_ms */ 0, ret_ms))
+    if (times_parse_ms(text, ret_ms) && *ret_ms != 0)
         return OK;
     return why_set(why, ERR_BAD_PARAMETER,
                    "'%s' must be a whole number of milliseconds since 1970, with 12 to 15 digits", name);
+}
+
+/* Refuses a timestamp such as 202601010000, which would be stored as 1976. A message with a seq is from an export, and
+ * keeps the time that it had. */
+static enum err check_time_is_no_date(const struct command_original *original, struct why *why)
+{
+    if (original->seq != 0 || !times_may_be_date(original->timestamp_ms))
+        return OK;
+    return why_set(why, ERR_BAD_PARAMETER,
+                   "'timestamp' looks like a date, but must be milliseconds since 1970, like 1767225600000");
 }
 
 /* Reads an optional member with milliseconds since 1970. */
@@ -356,6 +364,8 @@ static enum err read_import_members(struct request *req, struct message_input *i
         err = read_wukong_members(req, object, &item->message, &why);
     if (err == OK)
         err = json_fields_number(object, "message_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, /* ret_has */ NULL, &why);
+    if (err == OK)
+        err = check_time_is_no_date(original, &why);
     if (err == OK)
         err = read_import_position(req, object, &original->import_position, &why);
     if (err == OK)
@@ -496,6 +506,8 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
     struct bytes time;
     if (err == OK && query_find(&req->query, "timestamp", &time))
         err = parse_time("timestamp", time, &item->original.timestamp_ms, why);
+    if (err == OK)
+        err = check_time_is_no_date(&item->original, why);
     struct bytes ttl;
     if (err == OK && query_find(&req->query, "ttl", &ttl))
         err = parse_ttl(req, item, ttl);

@@ -244,9 +244,7 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
     if (err == OK)
         err = read_bounds(req, state, why);
     if (err == OK)
-        err = query_time(&req->query, "since", /* now_ms */ node_time_ms(http_node(req->http)), &query->since_ms, why);
-    if (err == OK)
-        err = query_time(&req->query, "until", /* now_ms */ node_time_ms(http_node(req->http)), &query->until_ms, why);
+        err = query_period(&req->query, node_time_ms(http_node(req->http)), &query->since_ms, &query->until_ms, why);
     if (err == OK)
         err = read_seqs(req, state, why);
     if (err == OK)

@@ -127,6 +127,7 @@ static void reply_counts(struct request *req)
     buf_put_u8(out, '{');
     if (state->dry_run)
         jwrite_member_bool(out, "dry_run", true);
+    delete_reply_write_times(out, state->walk.query.selection.since_ms, state->walk.query.selection.before_ms);
     jwrite_member_u64(out, "message_count", state->walk.messages);
     jwrite_member_u64(out, "channel_count", state->walk.channels);
     jwrite_member_u64(out, "bytes", state->bytes);
@@ -261,7 +262,7 @@ static enum err accept_client_salt(struct request *req, struct bytes salt, const
     if (is_relative(body, "since") || is_relative(body, "before"))
         return why_set(why, ERR_BAD_PARAMETER,
                        "with a 'salt', 'since' and 'before' must be absolute times, so that a retry continues the same "
-                       "job: give RFC 3339 or milliseconds since 1970");
+                       "job: give a date, a time or milliseconds since 1970");
     if (!certificate_is_salt(salt))
         return why_set(why, ERR_BAD_PARAMETER, "'salt' must be %d random hex digits in lower case",
                        CERTIFICATE_SALT_DIGITS);

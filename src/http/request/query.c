@@ -178,15 +178,21 @@ enum err query_texts(const struct query *query, struct fields ret, struct why *w
     return err;
 }
 
-enum err query_time(const struct query *query, const char *name, uint64_t now_ms, uint64_t *ret_ms, struct why *why)
+static enum err read_time(const struct query *query, const char *name, uint64_t now_ms, enum times_day day,
+                          uint64_t *ret_ms, struct why *why)
 {
     struct bytes text;
     if (!query_find(query, name, &text))
         return OK;
-    if (!times_parse(text, now_ms, ret_ms))
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'%s' must be an RFC 3339 time, milliseconds since 1970, or a duration before now like -1h",
-                       name);
-    *ret_ms = MAX(*ret_ms, 1);
-    return OK;
+    enum err err = times_read(name, text, now_ms, day, ret_ms, why);
+    if (err == OK)
+        *ret_ms = MAX(*ret_ms, 1);
+    return err;
+}
+
+enum err query_period(const struct query *query, uint64_t now_ms, uint64_t *ret_since_ms, uint64_t *ret_until_ms,
+                      struct why *why)
+{
+    enum err err = read_time(query, "since", now_ms, TIMES_DAY_START, ret_since_ms, why);
+    return err == OK ? read_time(query, "until", now_ms, TIMES_DAY_END, ret_until_ms, why) : err;
 }

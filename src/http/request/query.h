@@ -39,9 +39,9 @@ MUST_USE enum err query_text(const struct query *query, const char *name, size_t
 /* Reads several text parameters, as query_text does. `ret` points to a struct of strings that receives them, and to
  * a table with the parameter name and the maximum size of each. */
 MUST_USE enum err query_texts(const struct query *query, struct fields ret, struct why *why);
-/* Accepts the formats of times_parse. Durations like -1h count from now_ms. The time 0 is returned as 1, because 0
- * means "no bound" in store queries. */
-MUST_USE enum err query_time(const struct query *query, const char *name, uint64_t now_ms, uint64_t *ret_ms,
-                             struct why *why);
+/* Reads `since` and `until`, in the forms of times_read. Both ends belong to the period, so a date in `until` includes
+ * its whole day. The time 0 is returned as 1, because 0 means "no bound" in store queries. */
+MUST_USE enum err query_period(const struct query *query, uint64_t now_ms, uint64_t *ret_since_ms,
+                               uint64_t *ret_until_ms, struct why *why);
 
 #endif

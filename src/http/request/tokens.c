@@ -16,6 +16,7 @@
 #include "http/request/path.h"
 #include "sys/file.h"
 #include "sys/random.h"
+#include "text/lines.h"
 #include "text/number.h"
 
 #define HASH_PREFIX "sha256:"
@@ -96,7 +97,7 @@ static enum err refuse_line(const struct token_line *line, const char *format, .
 
 static bool is_space(uint8_t c)
 {
-    return c == ' ' || c == '\t' || c == '\r';
+    return c == ' ' || c == '\t';
 }
 
 /* Removes the next word from line->rest and returns it. The word is empty at the end of the line or at a comment. */
@@ -185,7 +186,7 @@ static enum err parse_grant(struct token_line *line, struct bytes text, struct t
 
     *grant = (struct token_grant){0};
     for (unsigned i = 0; i < ROLES_COUNT; i++)
-        if (bytes_is_equal(role, bytes_of_string(role_names[i])))
+        if (role.len == strlen(role_names[i]) && strncasecmp((const char *)role.data, role_names[i], role.len) == 0)
             grant->role = (uint8_t)(1u << i);            /* its ROLE_* bit */
     if (grant->role == 0 && role.len >= TOKEN_MIN_BYTES) /* may be a misplaced secret, so do not print it */
         return refuse_line(line, "the second word must be a list of roles: read, write, delete, admin, metrics");
@@ -232,7 +233,7 @@ static enum err parse_grants(struct token_line *line, struct bytes text, struct 
 static enum err parse_hash(struct token_line *line, struct bytes text, struct token *token)
 {
     size_t prefix_len = strlen(HASH_PREFIX);
-    if (text.len < prefix_len || memcmp(text.data, HASH_PREFIX, prefix_len) != 0)
+    if (text.len < prefix_len || strncasecmp((const char *)text.data, HASH_PREFIX, prefix_len) != 0)
         return refuse_line(line, "the third word must be 'sha256:' and a hash; 'lethed token' prints complete lines");
     if (text.len != prefix_len + 2 * (size_t)TOKEN_HASH_BYTES)
         return refuse_line(line, "the hash has %zu hexadecimal digits, but needs %d", text.len - prefix_len,
@@ -334,22 +335,33 @@ static enum err add_token(struct tokens *tokens, struct token_line *line, struct
     return OK;
 }
 
+/* Refuses what nobody sees in the words of a line. In a prefix, it would give the token other channels. */
+static enum err check_characters(struct token_line line)
+{
+    for (struct bytes word = take_word(&line); word.len > 0; word = take_word(&line)) {
+        const char *found = lines_find_invisible(word);
+        if (found != NULL)
+            return refuse_line(&line, "the line has %s; a prefix that needs it must have it percent-encoded", found);
+    }
+    return OK;
+}
+
 /* Adds the tokens of all lines of text. `line` is the parser's state. Empty lines and comments are skipped. A text
  * without any token is an error. */
 static enum err parse_lines(struct tokens *tokens, struct token_line *line, struct bytes text)
 {
-    while (text.len > 0) {
-        const uint8_t *end = memchr(text.data, '\n', text.len);
-        size_t len = end == NULL ? text.len : (size_t)(end - text.data);
-        line->number++;
-        line->rest = bytes_of(text.data, len);
+    if (lines_check_encoding(line->path, text, line->why) != OK)
+        return ERR_BAD_CONFIG;
 
+    while (text.len > 0) {
+        line->number++;
+        line->rest = lines_take(&text);
+        enum err err = check_characters(*line);
         struct bytes name = take_word(line);
-        enum err err = name.len > 0 ? add_token(tokens, line, name) : OK;
+        if (err == OK && name.len > 0)
+            err = add_token(tokens, line, name);
         if (err != OK)
             return err;
-
-        text = end == NULL ? BYTES_NONE : bytes_of(end + 1, text.len - len - 1);
     }
 
     if (tokens->count == 0)
@@ -495,13 +507,11 @@ enum err tokens_drop_old_secrets(const char *path, struct bytes text, const char
 
     /* Copy every line as it is, with its comment, except the older lines of this name. */
     for (unsigned number = 1; text.len > 0; number++) {
-        const uint8_t *end = memchr(text.data, '\n', text.len);
-        size_t len = end == NULL ? text.len : (size_t)(end - text.data) + 1;
-        struct token_line line = {.rest = bytes_of(text.data, len)};
+        struct bytes from_line = text;
+        struct token_line line = {.rest = lines_take(&text)};
         bool is_old = number < newest_line && bytes_is_equal(take_word(&line), bytes_of_string(name));
         if (!is_old)
-            buf_append(kept, text.data, len);
-        text = bytes_of(text.data + len, text.len - len);
+            buf_append(kept, from_line.data, from_line.len - text.len);
     }
     return OK;
 }

@@ -18,6 +18,7 @@
 #include "sys/file.h"
 #include "sys/log.h"
 #include "sys/thread.h"
+#include "text/lines.h"
 
 enum { CHAIN_MAX = 8, FILE_MAX_BYTES = 256 * 1024, RETIRED_MS = 120000, KEY_ID_BYTES = 32 };
 
@@ -122,6 +123,11 @@ static enum err parse_pair(struct pair *pair, const char *certificate_path, cons
 {
     gnutls_datum_t certificate_pem = datum_of(&pair->certificate_pem);
     gnutls_datum_t key_pem = datum_of(&pair->key_pem);
+
+    /* GnuTLS would silently leave out a part of the chain that was appended in UTF-16. */
+    if (lines_check_encoding(certificate_path, buf_bytes(&pair->certificate_pem), why) != OK ||
+        lines_check_encoding(key_path, buf_bytes(&pair->key_pem), why) != OK)
+        return ERR_BAD_CONFIG;
 
     unsigned count = CHAIN_MAX;
     int code = gnutls_pcert_list_import_x509_raw(pair->chain, &count, &certificate_pem, GNUTLS_X509_FMT_PEM, 0);

@@ -94,15 +94,32 @@ async function ask(path, options) {
 }
 
 // ---- drawing --------------------------------------------------------------------------------------------------------
+// Characters that change the direction of the text after them, and words that are written from right to left.
+const DIRECTION_MARKS = /[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/g;
+const RTL = "\\u0590-\\u08ff\\ufb1d-\\ufdff\\ufe70-\\ufefc\\u{10800}-\\u{10fff}\\u{1e800}-\\u{1efff}";
+const RTL_RUN = new RegExp(`([${RTL}](?:[^\\p{L}\\n]*[${RTL}])*)`, "u");
+
+const withoutMarks = (text) =>
+  text.replace(DIRECTION_MARKS, (mark) => "\\u" + mark.charCodeAt(0).toString(16).padStart(4, "0"));
+
+// Returns the nodes for a child. A user's text must not reorder what stands beside it, so marks are shown as escapes,
+// as lethectl does, and words from right to left are isolated from the numbers after them.
+function nodesOf(child) {
+  if (child === null || child === undefined) return [];
+  if (typeof child !== "string") return [child];
+  return withoutMarks(child).split(RTL_RUN).map((text, i) =>
+    i % 2 === 0 ? text : Object.assign(document.createElement("bdi"), { textContent: text }));
+}
+
 function el(tag, attributes, ...children) {
   const node = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes || {})) {
     if (name === "on") for (const [event, f] of Object.entries(value)) node.addEventListener(event, f);
     else if (value === true) node.setAttribute(name, "");
-    else if (value !== false && value !== null && value !== undefined) node.setAttribute(name, value);
+    else if (value !== false && value !== null && value !== undefined)
+      node.setAttribute(name, name === "title" ? withoutMarks(String(value)) : value);
   }
-  for (const child of children.flat())
-    if (child !== null && child !== undefined) node.append(child);
+  node.append(...children.flat().flatMap(nodesOf));
   return node;
 }
 
@@ -137,7 +154,7 @@ function fill(id, ...nodes) {
   }
 
   const fresh = container.cloneNode(false);
-  fresh.append(...nodes.flat().filter((node) => node !== null));
+  fresh.append(...nodes.flat().flatMap(nodesOf));
   const before = new Map([...container.querySelectorAll("[data-key]")].map((node) => [node.dataset.key, node]));
   let again = null;
   for (const node of fresh.querySelectorAll("[data-key]")) {
@@ -1198,7 +1215,7 @@ const VIEWS = {
 
 // Shows an error in the banner, until the next update.
 function complain(problem) {
-  $("banner").textContent = explain(problem);
+  $("banner").textContent = withoutMarks(explain(problem));
   $("banner").hidden = false;
 }
 
@@ -1303,7 +1320,7 @@ function show() {
   }
   $("pause").hidden = !mayPause();
   // A browser keeps titles in its history, so this one names no channel.
-  document.title = "Lethe: " + [state.view, ...(state.view === "channels" ? [] : state.words)].join(" ");
+  document.title = withoutMarks(["Lethe:", state.view, ...(state.view === "channels" ? [] : state.words)].join(" "));
 
   refresh();
   if (state.cluster) VIEWS[state.view].figures?.(); // at once, before the update has its replies

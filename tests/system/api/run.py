@@ -31,6 +31,7 @@ MODULES = [
     "test_consumers",
     "test_edits",
     "test_import",
+    "test_input",
     "test_marks",
     "test_stored_fields",
     "test_lists",

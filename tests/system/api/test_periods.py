@@ -59,7 +59,7 @@ def test_the_last_hour_of_a_spammer(daemon):
     client.post("/v1/messages:delete", {**hour, "salt": "0" * 32}, expect=400)
 
     code, out, err = lethectl(daemon, "lethectl messages delete --from-uid spammer --since -1h --block --yes")
-    check(code == 0 and "deleted 2 messages of spammer since -1h" in out, out, err)
+    check(code == 0 and "deleted 2 messages of spammer since 20" in out and "(1 hour ago)" in out, out, err)
     equal([seqs(client.page(room)) for room in rooms], [[1, 3], [1, 3]])
     client.send(rooms[0], from_uid="spammer", expect=403)
 

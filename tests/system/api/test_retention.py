@@ -16,6 +16,14 @@ def until(action, wanted, seconds=120):
     wait_until(lambda: equal(action(), wanted) is None, seconds, "the effect of the limit", pause=0.2, ignore=Failure)
 
 
+def count_said(daemon, command):
+    """Returns the count of a dry run with an age, which the cut-off must follow."""
+    code, out, err = lethectl(daemon, command)
+    count, cutoff = out.splitlines()
+    check(code == 0 and cutoff.startswith("Messages expire after "), out, err)
+    return count
+
+
 def test_dry_run_of_limits(daemon):
     client, channel = Client(daemon), (6, "tried")
     path = path_of(channel) + "/retention"
@@ -32,7 +40,7 @@ def test_dry_run_of_limits(daemon):
         0,
     )
     limit = "lethectl retention limit 6/tried --max-age 6m"
-    equal(lethectl(daemon, limit + " --dry-run")[:2], (0, "would delete 3 messages now\n"))
+    equal(count_said(daemon, limit + " --dry-run"), "would delete 3 messages now")
     check(lethectl(daemon, limit + " </dev/null")[0] != 0, "it did not ask")
     equal(client.get(path, expect=200).json["max_age"], None)
     equal(lethectl(daemon, limit + " --yes")[0], 0)
@@ -274,12 +282,12 @@ def test_a_channel_can_override_the_rules(daemon):
     equal(client.ask("PUT", path, ending, expect=200).json["message_count"], 3)
     reply = client.delete(path + "?dry_run", expect=200).json
     equal((reply["message_count"], sources(reply)), (3, {"max_age": by_rule["max_age"]}))
-    equal(lethectl(daemon, "lethectl retention reset 61/board --dry-run")[:2], (0, "would delete 3 messages now\n"))
+    equal(count_said(daemon, "lethectl retention reset 61/board --dry-run"), "would delete 3 messages now")
     check(lethectl(daemon, "lethectl retention reset 61/board </dev/null")[0] != 0, "it did not ask")
     equal(seqs(client.page(kept)), [1, 2, 3])
 
-    code, out, _ = lethectl(daemon, "lethectl retention limit 61/board --max-age 9d --override-rules=false --dry-run")
-    equal((code, out), (0, "would delete 3 messages now\n"))
+    ending = "lethectl retention limit 61/board --max-age 9d --override-rules=false --dry-run"
+    equal(count_said(daemon, ending), "would delete 3 messages now")
 
     # A copy keeps the messages too, although the rule is there before they arrive.
     exported = lethectl(daemon, "lethectl export 61/board")[1].splitlines()

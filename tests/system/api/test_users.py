@@ -213,7 +213,7 @@ def test_bad_requests(daemon):
         check(words in refused.json["detail"], words, refused)
     for more, words in [
         ({"before": 17600000000000}, "future"),
-        ({"before": "yesterday"}, "RFC 3339"),
+        ({"before": "yesterday"}, "like 2026-01-31"),
         ({"prefix": "a"}, "prefix"),
     ]:
         refused = client.post("/v1/messages:delete", {"from_uid": "ann", **more}, expect=400)

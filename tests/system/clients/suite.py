@@ -397,6 +397,7 @@ def test_deletes_and_their_proof(nodes, call):
         faults += [intact, lost, instead(507)]
         equal(call.error("clear", room, keep=6)[0], "OutcomeUnknown")
         equal(call.last["problem"]["ranges"], [{"start_seq": 1, "end_seq": 2}])
+    equal(call("delete_before", room, "2001-02-03", dry_run=True)["before_timestamp"], 981158400000)
     equal(call("delete_before", room, time_of_first + 3600000)["deleted_count"], 6)
 
 

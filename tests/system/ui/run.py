@@ -504,6 +504,16 @@ def test_edit(nodes, browser):
     )
 
 
+def test_texts_keep_their_order(nodes, browser):
+    """Neither a direction mark nor a name from right to left moves what stands beside it."""
+    message = {"payload": "invoice\u202efdp.exe", "from_uid": "\u05d3\u05df\u202e"}
+    call(nodes, "POST", "/v1/channels/2/marks/messages", message)
+    browser.go(nodes.node(1), "/ui/#channels/2/marks")
+    shows(browser, "#channel", r"invoice\u202efdp.exe")
+    check("\u202e" not in browser.text("body"), "the page has a direction mark")
+    check(browser.run("return document.querySelector('#channel bdi').textContent") == "\u05d3\u05df", "no isolation")
+
+
 def open_fast(nodes, browser, address):
     """Opens the page anew, with updates in quick succession. Requests whose path matches `failing` fail, those that
     match `delayed` get their reply when `release` is called, and `change` may alter a reply."""

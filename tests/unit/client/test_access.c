@@ -41,7 +41,8 @@ START_TEST(test_flags_precede_the_environment)
     ck_assert_str_eq(chosen(NULL, NULL), "http://127.0.0.1:5001 env-token ca.pem");
     setenv("LETHE_SERVER", ",", 1);
     ck_assert_str_eq(chosen(NULL, NULL), "no server given");
-    ck_assert_str_eq(chosen("a", "two words"), "a token must be printable ASCII without spaces");
+    ck_assert_str_eq(chosen("a", "two words"), "a token must be printable ASCII without spaces; one from a file may "
+                                               "have a carriage return or a byte order mark");
 }
 END_TEST
 

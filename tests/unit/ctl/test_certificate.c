@@ -86,7 +86,7 @@ START_TEST(verify_compares_the_keys)
     static const struct {
         const char *lines, *missing;
     } rows[] = {
-        {"", "no line of the keys begins with the certificate's cluster"},
+        {"", "the file of keys is empty"},
         {"other 3 1 X a\nother 3 2 Y b\nother 3 3 Z c\n", "no line of the keys begins with the certificate's cluster"},
         {"C 3 1 X a\nC 3 2 Y b\nother 3 3 Z c\n", "the key that signed for node 3 is not saved"},
         {"C 3 1 X a\nC 3 2 Y b\nC 3 3 Y c\n", "the key that signed for node 3 is not saved"},

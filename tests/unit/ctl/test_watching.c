@@ -266,7 +266,7 @@ START_TEST(test_exit_when_healthy)
     ck_assert(probe_told(&probe, "503 starting"));
     struct probe unwell = {.rows = {READY, UNWELL}};
     ck_assert_int_eq(PROBE(&unwell, "health", "--wait=400ms"), CTL_NOT_YET);
-    ck_assert(probe_told(&unwell, "timed out, not healthy: Something is wrong.\n"));
+    ck_assert(probe_told(&unwell, "timed out, not healthy: Something is wrong. 'lethectl status'"));
     struct probe unknown = {.rows = {READY, {"GET /v1/cluster", "{}", 403}}};
     ck_assert_int_eq(PROBE(&unknown, "health", "--wait=400ms"), CTL_NOT_YET);
     ck_assert(probe_told(&unknown, "the state of the cluster is unknown: status 403"));

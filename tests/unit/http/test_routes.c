@@ -178,8 +178,7 @@ static void check_properties(json_t *doc, json_t *schema, const char *members, c
     {
         check_properties(doc, part, members, path, described);
     }
-    json_object_foreach(json_object_get(schema, "properties"), name, value)
-    {
+    json_object_foreach (json_object_get(schema, "properties"), name, value) {
         ck_assert_msg(words_has(members, bytes_of_string(name)), "%s does not take '%s'", path, name);
         json_object_set(described, name, value);
     }
@@ -266,10 +265,8 @@ START_TEST(all_descriptions_have_routes)
     json_t *doc = load(), *path, *operation;
     const char *name, *method;
     size_t count = 0;
-    json_object_foreach(get(doc, "paths"), name, path)
-    {
-        json_object_foreach(path, method, operation)
-        {
+    json_object_foreach (get(doc, "paths"), name, path) {
+        json_object_foreach (path, method, operation) {
             bool found = false;
             for (uint32_t i = 0; i < routes_count; i++)
                 found = found || (strcmp(routes[i].path, name) == 0 && strcasecmp(routes[i].method, method) == 0);

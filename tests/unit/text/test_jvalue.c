@@ -192,8 +192,7 @@ static void check_same_object(const struct jvalue *ours, const json_t *theirs)
         const char *key;
         json_t *value;
         bool found = false;
-        json_object_foreach((json_t *)theirs, key, value)
-        {
+        json_object_foreach ((json_t *)theirs, key, value) {
             if (bytes_is_equal(child->key, bytes_of_string(key))) {
                 check_same(child, value);
                 found = true;

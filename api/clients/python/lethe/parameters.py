@@ -10,7 +10,9 @@ from .errors import Invalid, problem_of, require
 from .payloads import Json
 
 Members = dict[str, object]
-Time = datetime.datetime | int  # with a time zone, or milliseconds since 1970
+# A datetime needs a zone, and a date is a day in UTC. A string is either, as in "2026-01-31". A number is in
+# milliseconds since 1970.
+Time = datetime.datetime | datetime.date | str | int
 Duration = datetime.timedelta | float | str  # a number is in seconds; a string has a unit, such as "30d"
 Users = str | Set[str]  # JSON has no set, so the value of a request cannot name more than one user
 Unset = EllipsisType  # the default of a condition, so that a None by mistake cannot widen an erasure
@@ -86,7 +88,7 @@ def seconds(name: str, value: float, lowest: float = 0) -> float:
     return value
 
 
-def milliseconds_of(name: str, value: Time) -> int:
+def milliseconds_of(name: str, value: datetime.datetime | int) -> int:
     if not isinstance(value, datetime.datetime):
         require(isinstance(value, int), f"'{name}' must be a datetime, or milliseconds since 1970")
         return whole(name, value)
@@ -96,10 +98,14 @@ def milliseconds_of(name: str, value: Time) -> int:
 
 def time_of(name: str, value: Time) -> str:
     """A relative time is not allowed, because it would move between two attempts."""
-    if not isinstance(value, datetime.datetime):
-        return str(milliseconds_of(name, value))
-    require(value.utcoffset() is not None, f"'{name}' must have a time zone")
-    return value.isoformat(timespec="milliseconds")
+    if isinstance(value, datetime.datetime):
+        require(value.utcoffset() is not None, f"'{name}' must have a time zone")
+        return value.isoformat(timespec="milliseconds")
+    if isinstance(value, int):
+        return str(whole(name, value))
+    is_date = isinstance(value, (datetime.date, str)) and re.match(r"\d{4}-\d\d-\d\d", str(value))
+    require(is_date, f"'{name}' must be a datetime, a date, a string like '2026-01-31', or milliseconds since 1970")
+    return str(value)
 
 
 def period_members(since: Time | None, until: Time | None) -> Members:
@@ -128,6 +134,7 @@ def query_text(query: Mapping[str, object]) -> str:
 
 
 def duration_of(value: Duration | None) -> str | None:
+    require(not isinstance(value, bool), "a duration must be a timedelta, a number of seconds, or a string like '30d'")
     if isinstance(value, datetime.timedelta):
         value = value.total_seconds()
     if isinstance(value, (int, float)):

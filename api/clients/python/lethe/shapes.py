@@ -78,6 +78,8 @@ class Deleted(TypedDict):
     already_deleted_count: int  # includes the messages of an attempt whose reply was lost
     purged_everywhere: bool | None  # False: the purge is pending, also with `erase`. None if delete_id is None
     dry_run: bool
+    since_timestamp: NotRequired[int]  # how the times of the request were read
+    before_timestamp: NotRequired[int]
 
 
 class DeleteRecord(TypedDict):
@@ -164,6 +166,8 @@ class PartCounts(TypedDict):
 
 class Counts(PartCounts):
     bytes: int
+    since_timestamp: NotRequired[int]  # how the times of the request were read
+    before_timestamp: NotRequired[int]
     own_channels: NotRequired[PartCounts]  # with own_prefix: the part of the counts that is in those channels
     unmatched_from_uids: NotRequired[list[str]]  # with a set of users or own_prefix
 

@@ -21,8 +21,8 @@ export interface CallOptions {
   signal?: AbortSignal;
 }
 
-/** A Date, or milliseconds since 1970. */
-export type Time = Date | number;
+/** A Date, milliseconds since 1970, or a string such as "2026-01-31" (a day in UTC) or "2026-01-31T09:30Z". */
+export type Time = Date | number | string;
 
 /** Milliseconds, or a string with a unit, such as "30d". */
 export type Duration = number | string;
@@ -36,7 +36,7 @@ export interface NewMessage {
   /** The message is deleted after this time, which must be whole seconds. */
   ttl?: Duration;
   /** The original time of the message. */
-  timestamp?: Time;
+  timestamp?: Date | number;
 }
 
 export interface AddressedMessage extends NewMessage {

@@ -88,21 +88,31 @@ export function milliseconds(name: string, value: number, lowest = 0): number {
   return value;
 }
 
-/** A relative time is not allowed, because it would move between two attempts. */
-export function timeOf(name: string, value: Time | undefined): number {
+export function timestampOf(name: string, value: Time | undefined): number {
   const time = kindOf(value) === "Date" ? Number(value) : value;
   demand(Number.isSafeInteger(time) && (time as number) >= 0, `'${name}' must be a Date, or milliseconds since 1970`);
   return time as number;
 }
 
-export function optionalTime(name: string, value: Time | undefined): number | undefined {
+/** A relative time is not allowed, because it would move between two attempts. */
+export function timeOf(name: string, value: Time | undefined): string {
+  if (typeof value === "string") {
+    demand(/^\d{4}-\d\d-\d\d/.test(value), `'${name}' must begin with a date like 2026-01-31, if it is a string`);
+    return value;
+  }
+  // A node refuses a number whose digits also spell a date. A Date has one meaning, so it is not sent as a number.
+  const time = timestampOf(name, value);
+  return typeof value === "number" ? String(time) : new Date(time).toISOString();
+}
+
+export function optionalTime(name: string, value: Time | undefined): string | undefined {
   return value === undefined ? undefined : timeOf(name, value);
 }
 
 /** The times of a delete. One that is present but undefined is refused, because a missing end would delete more. */
 export function timeMembers(times: { since?: Time; before?: Time }): Members {
   const names = (["since", "before"] as const).filter((name) => name in times);
-  return Object.fromEntries(names.map((name) => [name, String(timeOf(name, times[name]))]));
+  return Object.fromEntries(names.map((name) => [name, timeOf(name, times[name])]));
 }
 
 export function durationOf(value: Duration | undefined): string | undefined {

@@ -88,6 +88,9 @@ export interface Deleted {
   /** false: the purge is pending, also with `erase`. null if `delete_id` is null. */
   purged_everywhere: boolean | null;
   dry_run: boolean;
+  /** How the times of the request were read. */
+  since_timestamp?: number;
+  before_timestamp?: number;
 }
 
 export interface DeleteRecord {
@@ -138,6 +141,9 @@ export interface Counts {
   message_count: number;
   channel_count: number;
   bytes: number;
+  /** How the times of the request were read. */
+  since_timestamp?: number;
+  before_timestamp?: number;
   /** With `ownPrefix`: the part of the counts that is in those channels. */
   own_channels?: { message_count: number; channel_count: number };
   /** With a Set of users or `ownPrefix`: the users who have no such message. */

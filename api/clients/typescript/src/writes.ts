@@ -27,10 +27,10 @@ import {
   channelMembers,
   durationOf,
   milliseconds,
-  optionalTime,
   pathOf,
   segment,
   selectorMembers,
+  timestampOf,
 } from "./parameters.js";
 import { type Json, payloadMembers, toJson } from "./payloads.js";
 import type { Deleted, Erasure, Job, Sent, StartedJob } from "./shapes.js";
@@ -68,7 +68,7 @@ export function messageBody(message: NewMessage, key: string): Members {
     from_uid: message.fromUid,
     client_msg_no: message.clientMsgNo || key,
     ttl: durationOf(message.ttl),
-    timestamp: optionalTime("timestamp", message.timestamp),
+    timestamp: message.timestamp === undefined ? undefined : timestampOf("timestamp", message.timestamp),
   };
 }
 
