@@ -311,22 +311,22 @@ def test_an_import_says_what_would_expire(daemon):
         equal(code, 0, err)
         return re.findall(r"line (\d+).* expire at once by (?:its )?(\w+)", err)
 
-    client.ask("PUT", "/v1/retention/expiring", {"channel_type": 63, "max_age": "90d"}, expect=200)
-    client.ask("PUT", path_of((64, "few")) + "/retention", {"max_messages": 2}, expect=200)
-    client.ask("PUT", path_of((64, "small")) + "/retention", {"max_bytes": 15}, expect=200)
-    equal(told("--channel 63/a", old, old), [("1", "max_age")])
-    equal(told("--channel 63/a", old, flags=""), [("1", "max_age")])
-    equal(told("--channel 64/few", old, old, old), [("3", "max_messages")])
-    equal(told("--channel 64/small", old, old), [("2", "max_bytes")])
-    equal(told("--channel 64/a", old, old[:-1] + ',"ttl":60}'), [("2", "ttl")])
-    equal(told("--channel 63/b", '{"payload":"new"}'), [])
-    equal(told("--channel 63/b", '{"retention":{"override_rules":true}}', old), [])
-    equal(told("--channel 63/b", '{"hold":{"name":"h","channel_type":63,"reason":"r"}}', old), [])
+    client.ask("PUT", "/v1/retention/expiring", {"channel_type": 163, "max_age": "90d"}, expect=200)
+    client.ask("PUT", path_of((164, "few")) + "/retention", {"max_messages": 2}, expect=200)
+    client.ask("PUT", path_of((164, "small")) + "/retention", {"max_bytes": 15}, expect=200)
+    equal(told("--channel 163/a", old, old), [("1", "max_age")])
+    equal(told("--channel 163/a", old, flags=""), [("1", "max_age")])
+    equal(told("--channel 164/few", old, old, old), [("3", "max_messages")])
+    equal(told("--channel 164/small", old, old), [("2", "max_bytes")])
+    equal(told("--channel 164/a", old, old[:-1] + ',"ttl":60}'), [("2", "ttl")])
+    equal(told("--channel 163/b", '{"payload":"new"}'), [])
+    equal(told("--channel 163/b", '{"retention":{"override_rules":true}}', old), [])
+    equal(told("--channel 163/b", '{"hold":{"name":"h","channel_type":163,"reason":"r"}}', old), [])
 
     with tempfile.NamedTemporaryFile("w") as file:
         for number in range(1000):
-            print(f'{{"channel_type":64,"channel_id":"c{number}",{old[1:]}', file=file)
-        print(f'{{"channel_type":63,"channel_id":"last",{old[1:]}', file=file, flush=True)
+            print(f'{{"channel_type":164,"channel_id":"c{number}",{old[1:]}', file=file)
+        print(f'{{"channel_type":163,"channel_id":"last",{old[1:]}', file=file, flush=True)
         check("line 1001 on" in lethectl(daemon, f"lethectl import {file.name} --dry-run")[2], "a late channel")
 
     with tempfile.NamedTemporaryFile("w") as file:
@@ -334,12 +334,12 @@ def test_an_import_says_what_would_expire(daemon):
         master, slave = os.openpty()
         with open(master, "wb", 0) as keys, open(slave, "rb") as terminal:
             keys.write(b"n\n")
-            words = [LETHECTL, "import", file.name, "--channel", "63/asked", "-s", daemon.address]
+            words = [LETHECTL, "import", file.name, "--channel", "163/asked", "-s", daemon.address]
             done = subprocess.run(words, stdin=terminal, capture_output=True, timeout=PATIENCE, check=False)
         equal(done.returncode, 6, done.stderr)
-        client.ask("PUT", path_of((63, "asked")) + "/retention", {"override_rules": True}, expect=200)
-        equal(told("--channel 63/asked", old, flags=""), [])
-        equal(seqs(client.page((63, "asked"))), [1])
+        client.ask("PUT", path_of((163, "asked")) + "/retention", {"override_rules": True}, expect=200)
+        equal(told("--channel 163/asked", old, flags=""), [])
+        equal(seqs(client.page((163, "asked"))), [1])
     client.delete("/v1/retention/expiring", expect=200)
 
 
