@@ -12,6 +12,7 @@
 
 #include "base/crc.h"
 #include "http/request/access.h"
+#include "http/messages/erased.h"
 #include "http/messages/handlers.h"
 #include "http/http.h"
 #include "http/request/reply.h"
@@ -69,6 +70,22 @@ void request_wait_calls(struct request *req, struct node_call *calls, uint32_t c
     req->calls = calls;
     req->calls_count = count;
     next_handler = next;
+}
+
+/* Nobody has been erased. */
+void erased_check_start(struct request *req, struct erased_check *check)
+{
+    check->next(req);
+}
+
+void erased_check_make_holes(const struct erased_check *check)
+{
+    (void)check;
+}
+
+void erased_check_stamp(const struct erased_check *check, struct command *append)
+{
+    (void)check, (void)append;
 }
 
 /* The request has no budget. */
