@@ -32,6 +32,7 @@ MODULES = [
     "test_edits",
     "test_import",
     "test_input",
+    "test_converter",
     "test_marks",
     "test_stored_fields",
     "test_lists",
