@@ -16,7 +16,7 @@ import sqlite3
 import zoneinfo
 
 from . import chatgpt, mattermost, slack, telegram
-from .output import ANY_CHANNEL, CONTROL, SURROGATE, Output
+from .output import ANY_CHANNEL, CONTROL, SURROGATE, Output, report
 
 FORMATS = {
     "slack": slack.convert,
@@ -70,8 +70,8 @@ def read_arguments() -> argparse.Namespace:
     return arguments
 
 
-def main() -> str | None:
-    """Returns the last line, if it has failed."""
+def main() -> str | int:
+    """Returns what sys.exit takes."""
     arguments = read_arguments()
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     out = Output(arguments.prefix)
@@ -85,11 +85,11 @@ def main() -> str | None:
         return "convert-export: there is too little memory for one item of the export"
 
     if messages == 0:
-        cause = "no message could be converted" if out.failures else "no messages were found"
-        return f"convert-export: {arguments.export}: {cause}, so there is nothing to import"
+        report(f"convert-export: there is nothing to import: {out.first_failure or 'no messages were found'}")
+        return 1
     if out.failures > 0:
         return (
             f"convert-export: the lines are incomplete (errors: {out.failures}), but can be imported."
             " To add a channel that is left out, repair the export or download it again"
         )
-    return None
+    return 0

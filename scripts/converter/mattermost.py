@@ -89,7 +89,7 @@ def parse_line(out: Output, text: str) -> Item:
 
 
 def convert_line(out: Output, line: Item) -> None:
-    kind = text_in(line, "type")
+    kind = text_in(line, "type").strip().lower()
     if kind in ("post", "direct_post"):
         channel = channel_of(out, line.get(kind))
         try:

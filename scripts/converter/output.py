@@ -71,7 +71,7 @@ class Output:
         self.lost: collections.Counter[str] = collections.Counter()
         self.odd: collections.Counter[str] = collections.Counter()  # carried over, but perhaps not as expected
         self.parts: list[str] = []
-        self.failures = 0
+        self.failures, self.first_failure = 0, ""
         # The channels that lack a part. An import could never add it to them, nor the deletes that it may record.
         self.damaged: set[Channel] = set()
         self.db = sqlite3.connect("")
@@ -80,7 +80,7 @@ class Output:
 
     def fail(self, reason: str) -> None:
         """Reports that the current part, or something in it, is left out. The reason must not quote a message."""
-        self.failures += 1
+        self.failures, self.first_failure = self.failures + 1, self.first_failure or reason
         report(": ".join(["convert-export", *self.parts, reason]))
 
     @contextlib.contextmanager

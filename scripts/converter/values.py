@@ -20,6 +20,8 @@ class Unreadable(Exception):
 def text_in(item: object, name: str) -> str:
     """A member that should be a string or an id; "" otherwise."""
     value = item.get(name) if isinstance(item, dict) else None
+    if isinstance(value, float) and value.is_integer() and abs(value) < 2**53:  # as another program has saved it
+        value = int(value)
     return str(value) if type(value) in (str, int) else ""
 
 
