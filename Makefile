@@ -10,7 +10,7 @@
 #                             and with safety rules that can be switched off (LETHE_MUTANT=name)
 #   FEATURE_LEVEL=n           build with a lower feature level (for tests)
 #   BUILD=folder              folder for products (default: build, or build-<sanitizer>)
-#   TESTED_ROCKSDB=x.y        build with this version of RocksDB, in order to test it (see CONTRIBUTING.md)
+#   TESTED_ROCKSDB=x.y        build with this version of RocksDB, in order to test it (see src/store/README.md)
 #   ROCKSDB_LIBS=flags        link with these in place of -lrocksdb, as the Debian package does
 #   T=module                  with `make unit`: only the tests of this module; also module/suite, module/test
 #   CC AR PKG_CONFIG          the tools; CPPFLAGS, CFLAGS, LDFLAGS and LDLIBS follow our flags, so they override them

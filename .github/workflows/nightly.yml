@@ -9,7 +9,7 @@ permissions:
   contents: read
 jobs:
   # Each RocksDB that the build accepts. This fails when Debian testing gets a newer one: see "Another RocksDB" in
-  # CONTRIBUTING.md.
+  # src/store/README.md.
   rocksdb:
     strategy:
       fail-fast: false

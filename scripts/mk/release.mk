@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The packages of the clients, and all files of a release. CONTRIBUTING.md has the steps of a release.
+# The packages of the clients, and all files of a release. docs/releasing.md has the steps of a release.
 TAR_GZ := tar --sort=name --owner=0 --group=0 --numeric-owner -czf
 
 # ---- the clients: built in a copy, because their tools write beside the source ----

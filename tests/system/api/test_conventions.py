@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Checks api/openapi.yaml against the conventions in CONTRIBUTING.md."""
+"""Checks api/openapi.yaml against the conventions in src/http/README.md."""
 import collections
 import re
 
