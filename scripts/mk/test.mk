@@ -25,7 +25,7 @@ test-all: export WERROR ?= 1
 # The steps share the machine with each other, and perhaps with other programs. Only a test that hangs needs this long.
 RUN_STEPS = CK_TIMEOUT_MULTIPLIER=10 BUILD=$(BUILD) MAKE="$(MAKE)" scripts/run-tests
 
-.PHONY: test test-all unit-threads
+.PHONY: test test-all test-again unit-threads
 .PHONY: system-programs unit-programs test-programs sanitized-programs threaded-programs
 SIM_PROGRAMS := $(addprefix $(BUILD)/sim/,scenario sim-core sim-node sim-founding)
 system-programs: all $(BUILD)/tools/preload.so $(BUILD)/tools/edit-rows
@@ -54,11 +54,21 @@ test-all: ## a quarter of an hour: install more tools, and run the tests of CI t
 	       chat-screens \
 	    -- "year DAYS=30 SEED=1" ops-check proxy-check files-check man-check \
 	    -- guide-check "fuzz-live LIVE_SECONDS=6" prosody-check formats-check certificates-check install-check valgrind \
-	    -- forwarded-check recovery-check "unit T=$(FULL_DISK_TEST)" \
-	    -- "nice: build: $(ASAN) -j$(JOBS) sanitized-programs" fuzz-api "nice: $(ASAN) unit ROUNDS=0.2" \
+	    -- recovery-check "unit T=$(FULL_DISK_TEST)" "nice: lint" "nice: lint-check" "nice: sim N=300" "nice: sim-rocks N=20" \
+	    -- "nice: build: $(ASAN) -j$(JOBS) sanitized-programs" fuzz-api "nice: $(ASAN) unit-but-slow ROUNDS=0.2" \
 	       "nice: $(ASAN) fuzz-replay" "nice: $(ASAN) sim N=20" \
-	    -- "nice: mutants-quick" "nice: build: $(TSAN) -j$(JOBS) threaded-programs" "$(TSAN) unit-threads ROUNDS=0.2" \
-	       "nice: lint" "nice: lint-check" "nice: sim N=300" "nice: sim-rocks N=20"
+	    -- "nice: mutants-quick" "nice: build: $(TSAN) -j$(JOBS) threaded-programs" "$(TSAN) unit-threads ROUNDS=0.2"
+
+# With sanitizers, the unit tests of these take minutes. The simulator and fuzz-api run their code with sanitizers too.
+SLOW_MODULES := node store msg
+test-again: ## repeat the API tests through a node without a replica, and the slow unit tests with sanitizers
+	$(Q)scripts/install-deps build test
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs" "build: $(ASAN) -j$(JOBS) $(SLOW_MODULES:%=$(BUILD)-address-undefined/unit/%)" \
+	    --then forwarded-check -- $(foreach module,$(SLOW_MODULES),"nice: $(ASAN) unit T=$(module) ROUNDS=0.2")
+
+.PHONY: unit-but-slow
+unit-but-slow: $(addprefix $(BUILD)/unit/,$(filter-out $(SLOW_MODULES),$(UNIT_MODULES)))
+	$(Q)TMPDIR=$(FAST_TMP) scripts/run-programs $$((2 * $(JOBS))) $^
 
 unit-threads: threaded-programs
 	$(Q)scripts/run-programs $$((2 * $(JOBS))) $(THREADED_MODULES:%=$(BUILD)/unit/%)
