@@ -199,7 +199,7 @@ class Output:
             self.odd["messages with an empty text"] += not text
             self.odd["messages without a sender, which no erasure of a user finds"] += not sender
             self.odd["messages without a time"] += time_us is None
-            self.lost["times that are no number, or not from 1973 to ten years ahead"] += time_us == UNUSABLE
+            self.lost["times that are no number, or not from 1981 to ten years ahead"] += time_us == UNUSABLE
 
     def check_repetition(self, channel: Channel, number: str, members: Item) -> None:
         query = "SELECT members FROM message WHERE type = ? AND channel = ? AND id = ?"

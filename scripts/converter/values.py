@@ -8,7 +8,7 @@ from typing import Any
 Item = dict[str, Any]
 
 NOW_US, DAY_US = time.time_ns() // 1000, 86400 * 10**6
-TIMES_US = range(10**14, NOW_US + 3650 * DAY_US)  # from 1973 to ten years ahead
+TIMES_US = range(347155200 * 10**6, NOW_US + 3650 * DAY_US)  # from 1981 to ten years ahead
 UNUSABLE = 0  # a time that is given, but is no number in TIMES_US
 TIME = re.compile(r"([0-9]{1,16})(?:\.([0-9]{1,6}))?")
 

@@ -14,8 +14,8 @@ INSTALL_SHARE = $(DESTDIR)$(PREFIX)/share
 INSTALL_CONFIG = $(DESTDIR)$(SYSCONFDIR)/lethe/lethe.yaml
 
 INSTALL_PROGRAMS := lethed lethectl
-# move-rooms finds these Python packages beside itself.
-INSTALL_PYTHON := scripts/mover api/clients/python/lethe
+# convert-export and move-rooms find these Python packages beside themselves.
+INSTALL_PYTHON := scripts/converter scripts/mover api/clients/python/lethe
 INSTALL_OPS := $(filter-out %.md,$(wildcard scripts/ops/*))
 # They keep their folders, so that the links between them work.
 INSTALL_DOCS := LICENSE api/openapi.yaml scripts/ops/README.md $(wildcard *.md api/clients/*/*.md conf/*/*.md) \

@@ -7,30 +7,9 @@
 #include "base/utf8.h"
 #include "ctl/common/show.h"
 #include "sys/file.h"
+#include "text/lines.h"
 
 enum { USERS_FILE_MAX_BYTES = 2 * SELECTION_USERS_MAX_BYTES }; /* leaves room for line ends */
-
-/* Removes the first line from *text, and returns it without its end, which is LF, CR or both. Any line can begin with a
- * byte order mark, because files are joined. */
-static struct bytes take_line(struct bytes *text)
-{
-    size_t len = 0;
-    while (len < text->len && text->data[len] != '\n' && text->data[len] != '\r')
-        len++;
-    struct bytes ret = bytes_of(text->data, len);
-    len += bytes_has_prefix(bytes_of(text->data + len, text->len - len), bytes_of_string("\r\n"));
-    len += len < text->len;
-    *text = bytes_of(text->data + len, text->len - len);
-    return utf8_skip_bom(ret);
-}
-
-static bool is_blank(struct bytes line)
-{
-    for (size_t i = 0; i < line.len; i++)
-        if (line.data[i] != ' ' && line.data[i] != '\t')
-            return false;
-    return true;
-}
 
 /* Returns why a line cannot be a name, or NULL. */
 static const char *find_mistake(struct bytes name)
@@ -55,8 +34,8 @@ static int read_lines(const char *path, json_t *lines)
 
     struct bytes text = buf_bytes(&file);
     for (size_t number = 1; code == CTL_OK && text.len > 0; number++) {
-        struct bytes name = take_line(&text);
-        if (is_blank(name))
+        struct bytes name = lines_take(&text);
+        if (lines_trim(name).len == 0)
             continue;
         const char *mistake = find_mistake(name);
         if (mistake != NULL)

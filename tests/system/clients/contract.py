@@ -34,7 +34,7 @@ OWN_MEMBERS = {
     "delete_before": {"before", "dry_run", "ranges", "clamp"},  # a dry run, and then its ranges
     "delete_since": {"since", "dry_run", "ranges", "clamp"},
     "clear": {"keep", "dry_run", "ranges", "clamp"},
-    "erase": {"erase", "salt", "wait"},
+    "erase": {"erase", "salt", "wait", "wait_for"},
     "start_delete": {"salt"},
     "deletes": {"channel_type", "channel_prefix"},
     "set_rule": {"channel_type", "channel_prefix"},

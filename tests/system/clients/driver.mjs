@@ -112,8 +112,8 @@ export function driverOf(lethe) {
     let reply;
     try {
       const result = (commands[name] ? commands : client)[name](...values, options);
-      reply = { result: (await settle(result, take)) ?? null, position: result?.position };
-      reply.unmatched = result?.unmatched_from_uids;
+      const settled = (await settle(result, take)) ?? null;
+      reply = { result: settled, position: result?.position, unmatched: result?.unmatched_from_uids };
     } catch (error) {
       if (!(error instanceof lethe.LetheError)) throw error;
       const { problem, retryKey, jobId, salt } = error;
