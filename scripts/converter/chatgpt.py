@@ -144,11 +144,11 @@ def convert_file(out: Output, files: Files, name: str, owner: str | None) -> Non
             found = reader.value()
             reader.take("")
             owner = text_in(found, "id")
-    if not owner:
-        raise Unreadable("no user.json names its owner: give --owner")
 
     with files[name]() as file, Spool() as conversations:
         reader = Reader(file)
+        if not owner:
+            raise Unreadable("no user.json names its owner: give --owner")
         if reader.peek() == "[":
             for one in reader.items():
                 conversations.append(one)

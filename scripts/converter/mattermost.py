@@ -75,6 +75,15 @@ def channel_of(out: Output, post: Any) -> Channel:
     raise Unreadable("the post has no channel")
 
 
+def claim_members(out: Output, conversation: Any, export: int) -> None:
+    """Old versions omit deactivated users, so the posts of several conversations can name the same members."""
+    if members := list_in(conversation, "members"):
+        channel = channel_of(out, {"channel_members": members})
+        if out.count("members", channel, export) > 1:
+            out.damaged.add(channel)
+            raise Unreadable("two conversations have the same members: export again with a newer Mattermost")
+
+
 def parse_line(out: Output, text: str) -> Item:
     """A damaged line usually still names its channel. If the file is cut off in it, any channel may lack posts."""
     try:
@@ -88,7 +97,8 @@ def parse_line(out: Output, text: str) -> Item:
         raise
 
 
-def convert_line(out: Output, line: Item) -> None:
+def convert_line(out: Output, line: Item, export: int) -> None:
+    """export: tells apart the exports of a folder, or of a file in which they were joined."""
     kind = text_in(line, "type").strip().lower()
     if kind in ("post", "direct_post"):
         channel = channel_of(out, line.get(kind))
@@ -99,12 +109,14 @@ def convert_line(out: Output, line: Item) -> None:
             raise
     elif kind in WITHOUT_POSTS:
         out.lost[f"lines of type '{kind}'"] += 1
+        if kind == "direct_channel":
+            claim_members(out, line.get(kind), export)
     elif kind != "version":
         raise Unreadable("its type is unknown")
 
 
 def convert_file(out: Output, file: IO[bytes]) -> None:
-    lines = text_file(file)
+    lines, export = text_file(file), out.count("exports")
     for number, text in enumerate(iter(lambda: lines.readline(ITEM_MAX + 1), ""), 1):
         if len(text) > ITEM_MAX:
             raise Unreadable(f"line {number}: {TOO_LONG}")
@@ -118,11 +130,13 @@ def convert_file(out: Output, file: IO[bytes]) -> None:
         with out.part(f"line {number}"):
             if text:
                 line = parse_line(out, text)
-                convert_line(out, line)
+                convert_line(out, line, export)
         if ANY_CHANNEL in out.damaged:  # nothing will be written
             return
-        if line.get("type") == "version" and line.get("version") != 1:
-            raise Unreadable("only version 1 of the bulk file is known")
+        if line.get("type") == "version":
+            export = out.count("exports")
+            if line.get("version") != 1:
+                raise Unreadable("only version 1 of the bulk file is known")
 
 
 def convert(out: Output, arguments: argparse.Namespace) -> None:

@@ -30,6 +30,8 @@ DECODER = json.JSONDecoder(strict=False, parse_constant=str, parse_float=finite_
 def text_file(file: IO[bytes]) -> IO[str]:
     """Decodes UTF-8, or the UTF-16 that tools of Windows write. Output.add later replaces what is invalid."""
     buffered = io.BufferedReader(cast(io.RawIOBase, file))
+    if buffered.peek(2)[:2] in (b"PK", b"\x1f\x8b"):
+        raise Unreadable("it is a zip or gzip file: unpack it, or download it again if it is cut off")
     if buffered.peek(2)[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
         return io.TextIOWrapper(buffered, "utf-16", "replace")
     return io.TextIOWrapper(buffered, "utf-8-sig", "surrogateescape")

@@ -117,6 +117,7 @@ def add_messages(out: Output, channel: Channel, messages: Spool, history: Histor
             continue
         if number in history.edits and history.edits[number][0] > (edited_us or 0):
             edited_us, new = history.edits[number]
+            out.lost["cards from before an edit"] += bool(entry.get("attachments")) and not new["attachments"]
             entry |= new
 
         text, blocks = content_in(entry, "text"), list_in(entry, "blocks")

@@ -158,7 +158,7 @@ class Chat:
         if isinstance(self.members["id"], int) and self.members["id"] > 0 and self.has_numeric_senders:
             name = str(self.members["id"] % 2**32)  # as in later exports
 
-        is_private = bool(kind) and kind not in SHARED_CHATS
+        is_private = "type" in self.members and kind not in SHARED_CHATS  # null stands for an unknown type
         if is_private and not arguments.owner and not arguments.one_account:
             raise SystemExit(
                 "convert-export: the export has private chats, whose ids are unique only in one account. Name that "

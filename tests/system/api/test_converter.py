@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """scripts/convert-export, and the import of its lines."""
+import gzip
 import io
 import json
 import os
@@ -538,7 +539,7 @@ def slack_day(*entries):
 
 def test_no_two_conversations_share_a_channel(daemon):
     group = telegram_chat("private_supergroup", {"text": "all"}, number=7)
-    for kind in "personal_chat", "bot_chat", "saved_messages", "replies", "verification_codes":
+    for kind in "personal_chat", "bot_chat", "saved_messages", "replies", "verification_codes", None:
         export = {"chats": {"list": [group, telegram_chat(kind, {"text": "private"})]}}
         for flags in [], ["--prefix", "acme-"]:
             lines, report = converted(daemon, "telegram", export, *flags, expect=1)
@@ -555,6 +556,20 @@ def test_no_two_conversations_share_a_channel(daemon):
     ):
         lines, report = converted(daemon, kind, export, *flags, expect=1)
         check(not lines and error in report and "can be imported" not in report, report)
+
+    # Old versions of Mattermost leave deactivated users out of the members.
+    post = {"channel_members": ["ann", "ann"], "create_at": OLD}
+    own = {"type": "direct_channel", "direct_channel": {"members": ["ann", "ann"]}}
+    export = [{"type": "version", "version": 1}, own, {"type": "direct_post", "direct_post": post}]
+    equal(len(converted(daemon, "mattermost", text_of(export * 2).encode())[0]), 1)
+    lines, report = converted(daemon, "mattermost", text_of([*export, own]).encode(), expect=1)
+    check(not lines and "the same members" in report, report)
+
+
+def test_a_packed_file_is_called_so(daemon):
+    for kind in "telegram", "mattermost", "chatgpt":
+        for data in gzip.compress(b"{}"), zip_of({"result.json": "{}"})[:40]:
+            check("unpack it" in converted(daemon, kind, data, expect=1)[1], kind)
 
 
 def test_spoken_and_rich_messages_have_their_words(daemon):
@@ -599,6 +614,10 @@ def test_nothing_falls_through_in_silence(daemon):
     for words in "2 messages with an empty", "1 messages with 'new?kind'", "1 times that are", "1 messages that Tele":
         check(f" {words}" in report, words, report)
     check(" 1 messages without a sender" in report and " 1 messages without a time" in report, report)
+
+    edit = {"subtype": "message_changed", "original_ts": "1460000000.0", "text": "new"}
+    report = converted(daemon, "slack", zip_of(slack_day({"text": "old", "attachments": [{"text": "card"}]}, edit)))[1]
+    check(" 1 cards from before an edit" in report, report)
 
     def post(at, **more):
         return {"user": "ann", "team": "t", "channel": "early-reply", "message": "x", "create_at": at, **more}
