@@ -296,7 +296,9 @@ bool times_may_be_date(uint64_t ms)
     uint32_t pairs[7] = {0};
     for (size_t i = has_12_digits ? 6 : 7; i-- > 0; ms /= 100)
         pairs[i] = (uint32_t)(ms % 100);
-    return is_date_with_century(pairs) || (has_12_digits && is_date(2000 + pairs[0], pairs[1], pairs[2]));
+    bool has_short_year = is_date(2000 + pairs[0], pairs[1], pairs[2]) ||
+                          is_date(2000 + pairs[2], pairs[0], pairs[1]) || is_date(2000 + pairs[2], pairs[1], pairs[0]);
+    return is_date_with_century(pairs) || (has_12_digits && has_short_year);
 }
 
 /* The next three functions return NULL, or what is wrong with the text as the rest of a sentence. */

@@ -182,9 +182,9 @@ END_TEST
 
 START_TEST(a_date_is_never_taken_for_milliseconds)
 {
-    static const char *const ambiguous[] = {"%Y%m%d",       "%Y%m%d%H",   "%Y%m%d%H%M",   "%Y%m%d%H%M%S",
-                                            "%y%m%d%H%M%S", "%d%m%Y%H%M", "%m%d%Y%H%M%S", "%F %T",
-                                            "%FT%R",        "%d.%m.%Y",   "%m/%d/%Y"};
+    static const char *const ambiguous[] = {"%Y%m%d",     "%Y%m%d%H",     "%Y%m%d%H%M",  "%Y%m%d%H%M%S", "%y%m%d%H%M%S",
+                                            "%d%m%Y%H%M", "%m%d%Y%H%M%S", "%F %T",       "%FT%R",        "%d.%m.%Y",
+                                            "%m/%d/%Y",   "%m%d%y%H%M%S", "%d%m%y%H%M%S"};
     struct rng rng = rng_of(2);
     for (int i = 0; i < DRAWS; i++) {
         char text[64];
