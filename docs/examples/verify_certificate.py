@@ -45,6 +45,13 @@ def require(condition, reason, verdict=Forged):
         raise verdict(reason)
 
 
+def read_file(path: str, max_mib: int = 8) -> bytes:
+    with open(path, "rb") as file:
+        data = file.read((max_mib << 20) + 1)
+    require(len(data) <= max_mib << 20, f"{path} is larger than {max_mib} MiB", ValueError)
+    return data
+
+
 # Step 1: read the document
 
 
@@ -223,8 +230,9 @@ def check_total(document, slots):
 def read_users(path: str) -> dict[str, int]:
     """Returns the first line of each user."""
     users: dict[str, int] = {}
-    for number, line in enumerate(pathlib.Path(path).read_text(encoding="utf-8").split("\n"), 1):
-        user = line.removeprefix("\ufeff")
+    for number, line in enumerate(read_file(path, max_mib=1).splitlines(), 1):
+        user = line.decode("utf-8-sig", errors="surrogateescape")
+        require(not re.search("[\udc80-\udcff]", user), f"line {number} of {path} is not in UTF-8", ValueError)
         if user.strip(" \t"):
             if not matches(user, "[^\0-\x1f]+") or user != user.strip(" "):
                 raise ValueError(f"line {number} of {path} has a control character, or begins or ends with a space")
@@ -265,7 +273,7 @@ def check_names(names, arguments, job, own_job=None):
     require(job, "this is the certificate of a delete; only that of a job is tied to names", OtherNames)
 
     # Any other text could hide a condition of the job, such as its user.
-    salt = pathlib.Path(arguments.certificate + ".salt").read_bytes().decode("utf-8-sig").strip(BLANKS)
+    salt = read_file(arguments.certificate + ".salt").decode("utf-8-sig").strip(BLANKS)
     if not matches(salt, "[0-9a-f]{32}"):
         raise ValueError("the file of the salt must have only 32 hex digits")
 
@@ -365,7 +373,7 @@ def check_case(jobs: list[Any]) -> None:
 
 
 def check(arguments, names):
-    data, keys = pathlib.Path(arguments.certificate).read_bytes(), pathlib.Path(arguments.keys).read_bytes()
+    data, keys = read_file(arguments.certificate), read_file(arguments.keys, max_mib=64)
     documents = certificates_of(read_document(data))
     all_slots = [check_certificate(document) for document in documents]
     jobs = [document["job"] if SUBJECTS[document["format"]] == "job" else None for document in documents]

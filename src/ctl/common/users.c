@@ -3,6 +3,7 @@
  * read a list in the same way. */
 #include "ctl/common/users.h"
 
+#include "base/message.h"
 #include "base/user_list.h"
 #include "base/utf8.h"
 #include "ctl/common/show.h"
@@ -21,6 +22,8 @@ static const char *find_mistake(struct bytes name)
             return name.data[i] == '\t' ? "has a tab" : "has a control character, or is not in UTF-8";
     if (name.data[0] == ' ' || name.data[name.len - 1] == ' ')
         return "begins or ends with a space";
+    if (name.len > MESSAGE_FROM_UID_MAX_BYTES)
+        return "has over 255 bytes; each name needs a line of its own";
     return NULL;
 }
 

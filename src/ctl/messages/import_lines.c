@@ -53,6 +53,10 @@ static size_t read_line(struct import *import)
 static enum err check_form(struct bytes text, struct why *why)
 {
     uint8_t first = text.data[0], last = text.data[text.len - 1];
+    if (bytes_has_prefix(text, bytes_of_string("PK\3\4")) || bytes_has_prefix(text, bytes_of_string("\x1f\x8b")))
+        return why_set(why, ERR_BAD_FORMAT,
+                       "the input is a zip or gzip file: unpack it, or give the export of a chat service to "
+                       "convert-export");
     if (lines_check_encoding("the input", text, why) != OK)
         return ERR_BAD_FORMAT;
     if (first == '[')

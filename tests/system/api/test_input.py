@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Times as people type them, and files as people save them: the same result, or a refusal with the cause."""
+import gzip
 import hashlib
 import json
 import os
@@ -102,6 +103,8 @@ def test_saved_imports(daemon):
         (json.dumps(lines).encode(), "JSON array"),
         (json.dumps(lines, indent=1).encode(), "JSON array"),
         (text.encode("utf-16"), "UTF-16"),
+        (gzip.compress(text.encode(), mtime=0), "unpack it"),
+        (b"PK\3\4\n\0", "unpack it"),
     ]:
         result = ctl(daemon, "import", "--channel", "93/saved", data=data)
         refuses(result, cause)

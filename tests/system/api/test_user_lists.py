@@ -62,6 +62,8 @@ def test_stray_characters_delete_nothing():
             for command in "messages delete", f"erase --file {file}.json":
                 code, _, err = lethectl(daemon, f"lethectl {command} --from-uids {file} --yes")
                 check(code == 2 and "line 3" in err, f"{stray!a}: {err}")
+        file.write_text("ann\n" + "kim," * 64, encoding="utf-8")
+        check("line 2 has over 255 bytes" in lethectl(daemon, f"lethectl messages delete --from-uids {file} --yes")[2])
         equal(left(client), 7)
 
         # A sender who is really spelt so can be deleted, and the retry finds the job.
@@ -107,3 +109,21 @@ def test_the_proof_does_not_pass_for_a_misspelt_name():
         ctl("lethectl erase --from-uids users --file second --yes")
         equal(verdict("second", "keys", "--from-uids", "users", folder=folder), "valid")
         equal(left(client), 0)
+
+        def refusal(*more):
+            words = ["sh", "-c", 'ulimit -v 262144; exec "$@"', "-", sys.executable, AUDITORS_PROGRAM, *more]
+            code, _, err = run(words, cwd=folder, may_fail=True)
+            equal(code, 2, err)
+            return err
+
+        (folder / "wide").write_text("kim\n", encoding="utf-16")
+        check("line 1 of wide is not in UTF-8" in refusal("second", "keys", "--from-uids", "wide"))
+        (folder / "second.salt").unlink()
+        (folder / "second.salt").symlink_to("/dev/zero")
+        for words in (
+            "/dev/zero keys",
+            "second /dev/zero",
+            "second keys --from-uids /dev/zero",
+            "second keys --from-uid kim",
+        ):
+            check("is larger than" in refusal(*words.split()), words)

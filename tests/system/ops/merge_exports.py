@@ -140,3 +140,11 @@ def test_files_as_editors_save_them():
     check(clean[0] == 0 and "7" * 5000 in clean[1], clean[2])
     for save in (lambda text: "\ufeff" + text.replace("\n", "\r\n"), lambda text: f"\n{text}\n \n", str.rstrip):
         equal(merge(**{name: save(text) for name, text in good.items()}), clean)
+
+
+def test_too_little_memory_is_named():
+    with tempfile.NamedTemporaryFile("w") as file:
+        print('{"payload":[' + "{}," * 2_000_000 + "1]}", file=file, flush=True)
+        flags = [word for name in ("cluster", "backup", "delete-log", "mistake") for word in (f"--{name}", file.name)]
+        code, _, err = run(["sh", "-c", 'ulimit -d 65536; exec "$@"', "-", SCRIPT, *flags], may_fail=True)
+    check(code == 1 and "too little memory" in err, err)
