@@ -526,7 +526,10 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
 {
     struct buf json = BUF_INIT;
     buf_put_u8(&json, '{');
-    jwrite_member_bool(&json, "nothing_matched", finding->has_valid_signatures && has_matched_nothing(&finding->proof));
+    jwrite_member_bool(&json, "nothing_matched",
+                       finding->has_valid_signatures &&
+                           (has_matched_nothing(&finding->proof) ||
+                            user_list_count_unmatched(summary_unmatched_users(&finding->proof)) > 0));
     jwrite_key(&json, "unmatched_from_uids");
     jtree_append_take(&json, unmatched_names(finding));
     jwrite_member_text(&json, "verdict", verdicts[finding->verdict].name);

@@ -23,7 +23,15 @@ def left(client):
 
 
 def test_replies_name_the_users_without_a_message():
-    with Daemon("--cluster-slot-count", "20") as daemon:
+    check_replies("2")
+
+
+def test_the_search_for_names_goes_through_all_slots():
+    check_replies("20")
+
+
+def check_replies(slot_count):
+    with Daemon("--cluster-slot-count", slot_count) as daemon:
         client, rng, users = Client(daemon), random.Random(1), [f"u{number}" for number in range(1000)]
         rooms = {f"room-{number}": rng.sample(users, 25) for number in range(30)}
         for room, senders in rooms.items():
@@ -100,7 +108,8 @@ def test_the_proof_does_not_pass_for_a_misspelt_name():
         verify = "lethectl certificate verify proof --keys keys --from-uids users"
         out, _ = ctl(verify)
         check(lines_of(out) == told and "(nothing matched) Kim" in out and "(nothing matched) ann" not in out, out)
-        equal(json.loads(ctl(verify + " -o json")[0])["unmatched_from_uids"], ["Kim", "zoe\u0301"])
+        finding = json.loads(ctl(verify + " -o json")[0])
+        equal((finding["nothing_matched"], finding["unmatched_from_uids"]), (True, ["Kim", "zoe\u0301"]))
         words = [sys.executable, AUDITORS_PROGRAM, "proof", "keys", "--from-uids", "users"]
         equal(lines_of(run(words, cwd=folder)[1]), told)
         equal(verdict("proof", "keys", folder=folder), "nothing-matched")

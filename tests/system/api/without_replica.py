@@ -35,6 +35,8 @@ LEFT_OUT = {
     "test_feed_is_checked",
     # It counts pages, of which a node without a replica needs more.
     "test_reply_sizes.test_search",
+    # Its slots would need too many nodes.
+    "test_the_search_for_names_goes_through_all_slots",
 }
 
 
