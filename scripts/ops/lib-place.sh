@@ -71,10 +71,11 @@ read_file() {
     [ "$read_count" = "$read_size" ]
 }
 
-# commit NAME: renames NAME.part to NAME, durably
+# commit NAME: renames NAME.part to NAME, durably. Only the list shows that rclone has done it: if a HEAD request
+# fails, rclone takes the file for an empty folder, and succeeds.
 commit() {
     if is_remote; then
-        rclone --quiet moveto "$place/$1.part" "$place/$1"
+        rclone --quiet moveto "$place/$1.part" "$place/$1" && list "$place" && [ -n "$(size_in "$ops_dir/files" "$1")" ]
     else
         sync "$place/$1.part" && mv "$place/$1.part" "$place/$1" && sync "$place"
     fi || die 1 "cannot save $1 in $place"

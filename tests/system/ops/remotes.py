@@ -19,7 +19,7 @@ OLD_UPLOAD = "00000001-20200101T000000Z-word-since-00000001.diff.age.part"
 
 
 class S3:
-    """denied: a pattern for "METHOD PATH". The script may never create a bucket."""
+    """denied: a pattern for "METHOD PATH USER-AGENT". The script may never create a bucket."""
 
     def __init__(self, url, site):
         self.address, self.site, self.denied = url.removeprefix("http://"), site, None
@@ -58,7 +58,8 @@ def s3_site():
     class Relay(http.server.BaseHTTPRequestHandler):
         def relay(self):
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            is_denied = re.match(rf"PUT /[^/?]+/?$|{s3.denied or '$'}", f"{self.command} {self.path}")
+            request = f"{self.command} {self.path} {self.headers['User-Agent']}"
+            is_denied = re.match(rf"PUT /[^/? ]+/? |{s3.denied or '$'}", request)
             status, headers, text = DENIED if is_denied else s3.ask(self.command, self.path, body, dict(self.headers))
             self.send_response(status)
             for name, value in headers:
@@ -125,6 +126,17 @@ def test_failed_head_request(site, s3):
     for ending, words in (("full.age", ["fetch", site.sources, "--identity", site.identity]), ("manifest", ["save"])):
         with s3.denying(rf"HEAD .*\.{ending}"):
             check("is damaged" not in site.run(*words, error="cannot read"), f"an intact {ending} is called damaged")
+
+
+def test_failed_rename(site, s3):
+    """After a failed HEAD request, rclone renames nothing, and succeeds. No older backup may go for that one."""
+    before = set(s3.keys("/bucket-0"))
+    with (
+        site.broken("rclone", "*moveto*.key.age", 'real --user-agent rename "$@"'),
+        s3.denying(r"HEAD .*\.part rename"),
+    ):
+        site.save("--replace", "--yes", error="cannot save")
+    equal(before - set(s3.keys("/bucket-0")), set(), "the removed files")
 
 
 def test_locked_bucket(site, s3):
