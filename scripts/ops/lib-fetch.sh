@@ -22,19 +22,33 @@ print_backup() {
     fi
 }
 
-# fetch_file NAME SUFFIX: puts a backup into the folder, adds SUFFIX, and fails if it is unusable. Only bytes that were
-# read and written completely can count as damaged. A missing file becomes an empty one, so that the restore notices it.
-fetch_file() {
-    copy=$folder/$1$2 verdict=0
-    rm -f "$copy"
+# verify FILE: sets verdict to the exit code of lethectl
+verify() {
+    verdict=0
+    lethectl backup verify "$1" -o json >"$ops_dir/verified" || verdict=$?
+}
+
+# copy_backup NAME FILE: writes a backup to a new file, and sets verdict
+copy_backup() {
+    rm -f "$2"
     : >"$ops_dir/age-error"
-    if ! is_remote && ln -L "$place/$1" "$copy" 2>/dev/null; then
-        lethectl backup verify "$copy" -o json >"$ops_dir/verified" || verdict=$?
+    if ! is_remote && ln -L "$place/$1" "$2" 2>/dev/null; then
+        verify "$2"
     else
-        in_pipe print_backup "$1" | in_pipe tee -p "$copy" | lethectl backup verify - -o json >"$ops_dir/verified" ||
+        verdict=0
+        in_pipe print_backup "$1" | in_pipe tee -p "$2" | lethectl backup verify - -o json >"$ops_dir/verified" ||
             verdict=$?
     fi
     pipe_succeeded || die 1 "cannot read $1 from $place into $folder. If the schedule has just replaced it, fetch again"
+}
+
+# fetch_file NAME SUFFIX: puts a backup into the folder, adds SUFFIX, and fails if it is unusable. Only bytes that were
+# read and written completely can count as damaged. A missing file becomes an empty one, so that the restore notices it.
+# An intact copy that the folder has already stays, because it may be the last one.
+fetch_file() {
+    copy=$folder/$1$2 verdict=1
+    [ ! -s "$copy" ] || verify "$copy"
+    [ "$verdict" != 1 ] || copy_backup "$1" "$copy"
     [ "$verdict" -le 1 ] || die 1 "cannot verify $1"
 
     if [ "$verdict" = 1 ]; then
@@ -42,6 +56,8 @@ fetch_file() {
         ! grep -q 'no identity matched' "$ops_dir/age-error" || fault="the key in $identity does not open $1"
         [ -n "$(stored "$1(\\.age)?")" ] || [ "$locked_place" != "$place" ] ||
             fault="$1 is missing${suffix:+ (is it in a BACKUP_LOCKED_PLACE?)}"
+        ! is_remote || [ "${1##*.}" = diff ] || [ -n "$(stored "${1%.full}\\.key\\.age")" ] ||
+            fault="${1%.full}.key.age is missing"
         echo "$ops_name: $fault, so an older backup is added" >&2
         [ "$highest_intact" -gt "${1%%-*}" ] ||
             echo "$ops_name: no later backup is intact, so an erasure that only $1 knows may be lost." \

@@ -572,6 +572,14 @@ def test_failed_fetches():
         site.run("fetch", site.place, "--identity", site.identity, error="is a place of backups")
         site.run("fetch", site.sources, "--identity", site.identity)
 
+        # A second fetch keeps an intact copy, which may be the last one.
+        fetched, key = files_in(site.sources), site.place / site.names(".key")[0]
+        key.rename(site.folder / "key")
+        site.run("fetch", site.sources, "--identity", site.identity)
+        equal(files_in(site.sources), fetched)
+        check("is damaged" not in site.fetch(error=f"{key.name} is missing"), "a missing key counts as damage")
+        (site.folder / "key").rename(key)
+
         site.identity.unlink()
         run(["age-keygen", "-o", site.identity])
         check("is damaged" not in site.fetch(error="is the wrong private key"), "a wrong key counts as damage")
