@@ -48,6 +48,13 @@ class Machines:
         check(code == 0 if error is None else code == 1 and error in err, f"{code} {out} {err}")
         return out
 
+    def check_that_no_node_starts(self):
+        """It would rejoin the old cluster, whose certificates know nothing of the data that was moved aside."""
+        for name in NAMES:
+            check((self.folder / name / "data/unfinished-lethe-restore").exists(), f"{name} can start")
+            err = run([f"{BIN}/lethed", "--config", "lethe.yaml"], 60, True, self.folder / name)[2]
+            check("has not ended" in err, err)
+
     def files(self):
         return sorted(str(path.relative_to(self.folder)) for path in self.folder.glob("node*/disk/**/*"))
 
@@ -116,6 +123,17 @@ def test_interrupted_runs():
         lethed = machines.stand_in("lethed", f'{killed}; exec {BIN}/lethed "$@"')
         machines.restore("--from", "sources", error="the restore has failed")
         lethed.unlink()
+        machines.restore("--from", "sources", "--cluster", "0" * 16, error="is of the cluster")
+        machines.check_that_no_node_starts()
+
+        failed = 'case $* in "restore --yes"*) rmdir data/unfinished-lethe-restore; exit 1 ;; esac'
+        machines.stand_in("lethed", f'{failed}; exec {BIN}/lethed "$@"')
+        machines.restore("--from", "sources", error="the restore has failed")
+        lethed.unlink()
+        machines.check_that_no_node_starts()
+
+        # The files of a disk that has returned are put into the data directory.
+        machines.on_all("mv disk/lethe-old/data-1/* data; rmdir disk/lethe-old/data-1")
 
         machines.on_all("mkdir larger; mv disk/lethe-old larger")
         machines.restore("--from", "sources", error="an earlier run has moved data")
