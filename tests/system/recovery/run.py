@@ -30,6 +30,7 @@ LIBRARY = os.path.abspath(os.path.join(BUILD, "tools", "hosts.so"))  # resolves 
 MISTAKE_TIME = "2030-01-31 14:20 UTC"  # as in wrong-delete.md
 START_NODES = "for node in db1 db2 db3; do ssh root@$node.example.org systemctl start lethed; done"
 RESTORE = "/ops/restore --from sources "
+WAY_B = "### B. Much of the cluster"
 
 
 def new_text():
@@ -328,6 +329,8 @@ def test_restore_over_an_empty_cluster_nightly():
         site.as_you(commands_of("restore.md")[0])
         check("from another cluster" in chat.refused(1), "the clusters are mixed")
         check("is of the cluster" in chat.refused(1, {RESTORE: f"{RESTORE}--cluster {'0' * 16} "}), "any id is taken")
+        for node in site.nodes:
+            node.empty_volume()
         site.as_you(f"{START_NODES}; lethectl health --wait; lethectl backup --file empty.full")
         check("no restore from" in chat.refused(3), "the old data is erased beside an empty cluster")
         site.follow("restore.md", {RESTORE: f"{RESTORE}--cluster {old_id} "})
@@ -400,7 +403,7 @@ def test_wrong_delete_in_some_rooms():
         with chat.traffic("support", "random"):
             replaced = make_mistake(chat, ["team"], first_seq=2)
             site.as_you("lethectl hold set case --channel-id team --reason court")
-            with site.guide("wrong-delete.md", replaced, without="### B. Much of the cluster") as step:
+            with site.guide("wrong-delete.md", replaced, without=WAY_B) as step:
                 output = "".join(map(step, range(5)))
             check("would expire" not in output, output)
             limits = chat.ask("GET", "/v1/channels/2/team-restored/retention")
@@ -412,7 +415,10 @@ def test_wrong_delete_in_some_rooms():
         chat.rooms["team-restored"] = chat.rooms.pop("team")
         equal(chat.stored(), chat.seen())
 
-        chat.site.as_you("/usr/share/lethe/ops/backup save --replace")
+        # An erasure in the new room does not cover the same message in the old one.
+        site.as_you(commands_of("wrong-delete.md", without=WAY_B)[5])
+        fetch = f"/usr/share/lethe/ops/backup fetch old --before '{replaced[MISTAKE_TIME]}' || true"
+        check("has no full backup from before" in site.as_you(fetch), "a backup has the old room")
         equal(found_in(chat.site.folder, chat.erased), [], "the erased texts in files")
 
 
