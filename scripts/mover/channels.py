@@ -54,6 +54,13 @@ class Channels:
     def __init__(self, client: Client, encoding: str) -> None:
         self.client, self.encoding = client, encoding
 
+    def cluster(self) -> str:
+        """Returns the id of the cluster, which a restore changes."""
+        cluster: str | None = self.client.request("GET", "/v1/cluster")["cluster_id"]
+        if cluster is None:
+            raise Refusal("the cluster of Lethe has not begun yet")
+        return cluster
+
     def state(self, channel: str) -> Members:
         return {"import_position": {"timestamp": 0, "count": 0}, **self.client.channel(channel)}
 

@@ -29,6 +29,10 @@ from .survey import Survey
 LETHE_TIMEOUT_SECONDS = LETHE_RETRY_SECONDS = 10
 # These concern one room, so the others go on.
 ROOM_ERRORS = (Refusal, LetheError, psycopg.DataError, psycopg.IntegrityError, psycopg.errors.LockNotAvailable)
+OTHER_CLUSTER = (
+    "LETHE_SERVER names another cluster than that of this move. "
+    "If Lethe was restored or replaced, run 'move-rooms back', and then 'move-rooms setup'"
+)
 
 
 def text_of(error: Exception) -> str:
@@ -64,6 +68,13 @@ class Commands:
         if self._count("true") == 0:
             raise Refusal(f"there is no room {self.only}")
 
+    def _check_cluster(self) -> None:
+        """In another cluster, the seqs of lethe_seqs would be those of other messages."""
+        cluster = self.channels.cluster()
+        with self.database.transaction():
+            if cluster != self.database.cluster():
+                raise Refusal(OTHER_CLUSTER)
+
     def _count(self, condition: str) -> int:
         return int(self.listed.execute(f"SELECT count(*) FROM rooms WHERE {condition}").fetchone()[0])
 
@@ -91,6 +102,7 @@ class Commands:
         return failed_count
 
     def _check(self, condition: str) -> bool:
+        self._check_cluster()
         checks = Checks(self.database, self.channels, self.survey, self.progress)
 
         def check(room: Room) -> list[str]:
@@ -116,10 +128,15 @@ class Commands:
         return "rooms: " + ", ".join(counts)
 
     def setup(self) -> bool:
-        """create the tables of the move and the function lethe_lock()"""
+        """create the tables of the move and the function lethe_lock(), and record the cluster"""
+        cluster = self.channels.cluster()
         with self.database.transaction():
             if not self.database.is_set_up():
                 self.database.set_up()
+            if cluster != self.database.cluster():
+                if self.database.has_room_in_both():
+                    raise Refusal(OTHER_CLUSTER)
+                self.database.save_cluster(cluster)
         self.progress.say("lethe_lock() is ready for the application")
         return True
 
@@ -163,6 +180,7 @@ class Commands:
         self._list_rooms()
         if self._count("owns_channel") == 0:
             raise Refusal("there is nothing to compare before a move")
+        self._check_cluster()
         failed_count = self._each("comparing", "owns_channel OR store = 'lethe'", compare)
         self.progress.say(
             f"{counted(failed_count, 'room')} with differences; "

@@ -32,8 +32,17 @@ SET LOCAL idle_in_transaction_session_timeout = '30s';
 SET LOCAL tcp_user_timeout = '30s'
 """
 
-# The advisory lock serves those who wait in turn. The row lock makes a transaction with an old snapshot (REPEATABLE
-# READ) fail, which would otherwise see the room in its former store.
+# Without it, PostgreSQL notices the end of this program only after the running query. Servers on Windows or before
+# version 14 lack it.
+WATCH_CLIENT = """
+DO $$ BEGIN
+    SET LOCAL client_connection_check_interval = '1s';
+EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN NULL;
+END $$
+"""
+
+# The advisory lock serves those who wait in turn. The row locks make a transaction with an old snapshot (REPEATABLE
+# READ) fail, which would otherwise see the room in its former store, or begin a new one in PostgreSQL after the finish.
 SCHEMA = """
 CREATE TABLE lethe_rooms (
     room {room} PRIMARY KEY,
@@ -44,7 +53,7 @@ CREATE TABLE lethe_rooms (
     old_ends bigint[] NOT NULL DEFAULT '{{}}'     -- and the last seqs of these copies
 );
 CREATE TABLE lethe_seqs (room {room}, id {id}, seq bigint NOT NULL, PRIMARY KEY (room, id));
-CREATE TABLE lethe_move (is_finished boolean NOT NULL);
+CREATE TABLE lethe_move (is_finished boolean NOT NULL, cluster text);  -- the id of the cluster of Lethe
 INSERT INTO lethe_move VALUES (false);
 
 CREATE FUNCTION lethe_lock({room}) RETURNS TABLE (store text, channel text)
@@ -52,7 +61,7 @@ LANGUAGE sql VOLATILE SET search_path FROM CURRENT AS $$
     SELECT pg_advisory_xact_lock(hashtextextended('lethe ' || $1::text, 0));
     INSERT INTO lethe_rooms (room, store, channel)
     SELECT $1, CASE WHEN is_finished THEN 'lethe' ELSE 'postgres' END, CASE WHEN is_finished THEN lethe_channel($1) END
-    FROM lethe_move ON CONFLICT (room) DO NOTHING;
+    FROM lethe_move WHERE NOT EXISTS (SELECT FROM lethe_rooms WHERE room = $1) FOR SHARE ON CONFLICT (room) DO NOTHING;
     SELECT store, channel FROM lethe_rooms WHERE room = $1 FOR UPDATE;
 $$
 """
@@ -170,6 +179,16 @@ class Database:
         self.connection.execute(self._messages, [None])  # fails if it is not allowed, or if `position` has no order
         self.connection.execute(sql.SQL(SCHEMA).format(room=sql.SQL(self.types["room"]), id=sql.SQL(self.types["id"])))
 
+    def cluster(self) -> str | None:
+        cluster: str | None = self._value("SELECT cluster FROM lethe_move")
+        return cluster
+
+    def save_cluster(self, cluster: str) -> None:
+        self.connection.execute("UPDATE lethe_move SET cluster = %s", [cluster])
+
+    def has_room_in_both(self) -> bool:
+        return bool(self._value("SELECT EXISTS (SELECT FROM lethe_rooms WHERE store = 'both')"))
+
     def has_messages(self) -> bool:
         return bool(self._value("SELECT EXISTS (SELECT FROM lethe_messages)"))
 
@@ -186,6 +205,7 @@ class Database:
 
     def lock(self, room: str) -> State:
         """Stops the writes to a room until the transaction ends."""
+        self.connection.execute(WATCH_CLIENT)
         self.connection.execute("SELECT FROM lethe_lock(%s)", [room])
         query = "SELECT store, channel, copy_after, old_channels, old_ends FROM lethe_rooms WHERE room = %s"
         return State(*self.connection.execute(query, [room]).fetchall()[0])
@@ -213,5 +233,5 @@ class Database:
         ).format(sql.SQL(self.types["id"]))
         self.connection.execute(query, [room, [pair[0] for pair in seqs], [pair[1] for pair in seqs]])
 
-    def forget_seqs(self, room: str) -> None:
-        self.connection.execute("DELETE FROM lethe_seqs WHERE room = %s", [room])
+    def forget_seqs(self, room: str, after: int = -1) -> None:
+        self.connection.execute("DELETE FROM lethe_seqs WHERE room = %s AND seq > %s", [room, after])

@@ -51,8 +51,11 @@ class Rooms:
             if channel != state.channel:
                 self.channels.check_unused(channel)
                 state = self._leave_channel(room.name, state)._replace(channel=channel, copy_after=0)
-            elif state.copy_after is None:
-                state = state._replace(copy_after=self.channels.state(channel)["last_seq"])
+            else:
+                last_seq = self.channels.state(channel)["last_seq"]
+                self.database.forget_seqs(room.name, after=last_seq)  # Lethe has lost them, and may use them again
+                if state.copy_after is None or state.copy_after > last_seq:
+                    state = state._replace(copy_after=last_seq)
             self.database.save(room.name, state._replace(store="postgres"))
 
     def _leave_channel(self, room: str, state: State) -> State:

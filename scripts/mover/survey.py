@@ -32,10 +32,10 @@ CREATE INDEX rows_by_id ON rows (id);
 CREATE INDEX messages_by_id ON messages (id, seq);
 CREATE INDEX differences_by_id ON differences (id);
 """
-# The copy of a row is the first message with its id.
+# The copy of a row is the first message with its id. A saved seq that another message has says nothing about the row.
 PAIRS = """
 SELECT r.id, r.position, r.time, s.seq, m.seq, m.version, r.time = m.time AND r.sender = m.sender, r.content = m.content
-FROM rows r LEFT JOIN seqs s ON s.id = r.id
+FROM rows r LEFT JOIN seqs s ON s.id = r.id AND NOT EXISTS (SELECT 1 FROM messages WHERE seq = s.seq AND id <> r.id)
 LEFT JOIN messages m ON m.seq = (SELECT min(seq) FROM messages WHERE id = r.id) ORDER BY r.position
 """
 EXTRA_MESSAGES = """

@@ -304,8 +304,44 @@ def test_rooms_outlive_an_outage_and_a_loss_of_lethe(servers):
 
         chat.mover("back", says=["2 in postgres"], LETHE_SERVER=nowhere)
         with Daemon() as empty:
+            chat.mover("setup", LETHE_SERVER=empty.address)
             chat.mover("move", says=["2 in both"], LETHE_SERVER=empty.address)
             chat.mover("compare", says=["6 messages equal"], LETHE_SERVER=empty.address)
+        # With its old seq, a repeated delete of message 1 would remove message 2.
+        equal(chat.sql("SELECT id, seq FROM lethe_seqs WHERE room = 1 ORDER BY id"), [(2, 1), (3, 2), (7, 3)])
+
+
+def test_another_cluster_is_refused(servers):
+    """the application would use that cluster's seqs in its own, and delete the wrong messages"""
+    with small_chat(servers, is_moved=True) as chat, Daemon() as other:
+        chat.do("send", 3, "ann", "a new room")
+        for words in (["move"], ["check"], ["compare"], ["finish", "--yes"], ["setup"]):
+            chat.mover(*words, code=3, says=["another cluster"], LETHE_SERVER=other.address)
+        equal(chat.stores(), {1: "both", 2: "both", 3: "postgres"})
+        chat.mover("back")
+        chat.mover("move", code=3, says=["another cluster"], LETHE_SERVER=other.address)
+
+
+def test_lost_messages_are_not_taken_for_deleted(servers):
+    """Lethe has come back empty, and the application has gone on, so that a new message has the seq of an old one"""
+    with small_chat(servers, (1,), is_moved=True) as chat, Daemon() as empty:
+        chat.lethe = chat.enter_context(lethe.Client(f"http://{empty.address}"))
+        chat.environment["LETHE_SERVER"] = empty.address
+        chat.do("send", 1, "ann", "has seq 1")
+        chat.mover("back")
+        chat.mover("setup")
+        chat.mover("move", code=1, says=["missing in Lethe: id 1, id 2, id 3"])
+        chat.mover("move", "--room", "1", "--channel", chat.channel("b"))
+        equal(chat.check_equal(), 4)
+
+
+def test_a_mistaken_delete_is_undone_in_a_new_channel(servers):
+    with small_chat(servers, (1,), is_moved=True) as chat:
+        key = chat.do("send", 1, "ann", "the newest")
+        chat.lethe.delete(chat.channel(1), 4)
+        chat.sql("DELETE FROM lethe_seqs WHERE id = %s", key)
+        chat.mover("move", "--room", "1", "--channel", chat.channel("b"))
+        equal(chat.check_equal(), 4)
 
 
 def test_a_finished_room_is_left_alone(servers):
@@ -386,6 +422,33 @@ def test_an_old_snapshot_cannot_miss_the_move(servers):
         for room, db in sessions.items():
             with contextlib.suppress(psycopg.errors.SerializationFailure):
                 check(False, db.execute("SELECT * FROM lethe_lock(%s)", [room]).fetchall())
+
+
+def test_an_old_snapshot_cannot_miss_the_finish(servers):
+    """its new room would begin in PostgreSQL, after `all rooms are in Lethe`"""
+    with small_chat(servers, is_moved=True) as chat:
+        db = chat.connect()
+        db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM messages")
+        chat.mover("finish", "--yes")
+        with contextlib.suppress(psycopg.errors.SerializationFailure):
+            check(False, db.execute("SELECT * FROM lethe_lock(3)").fetchall())
+
+
+def test_a_mover_that_is_killed_during_a_long_query_frees_its_room(servers):
+    with small_chat(servers, is_pooled=True) as chat:
+        ((view,),) = chat.sql("SELECT rtrim(pg_get_viewdef('lethe_messages'), ';')")
+        chat.sql(
+            f"""CREATE OR REPLACE VIEW lethe_messages AS SELECT * FROM ({view}) quick WHERE (
+                SELECT count(pg_sleep(600)) >= 0 FROM pg_locks
+                WHERE locktype = 'advisory' AND pid = pg_backend_pid())"""
+        )
+        sleeping = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = current_database()"
+        with background([MOVER, "move"], **chat.environment) as mover:
+            wait_until(lambda: chat.sql(sleeping), PATIENCE, "the long query")
+            os.killpg(mover.pid, signal.SIGKILL)
+        with chat.db.transaction():
+            chat.sql(f"SET LOCAL lock_timeout = '{PATIENCE:.0f}s'")
+            equal(chat.sql("SELECT store FROM lethe_lock(1)"), [("postgres",)])
 
 
 def test_a_mover_that_hangs_frees_its_room(servers):
