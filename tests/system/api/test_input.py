@@ -9,7 +9,7 @@ import re
 import subprocess
 import sys
 
-from tests.lib import BIN, LETHECTL, PATIENCE, ROOT, check, equal
+from tests.lib import BIN, LETHECTL, PATIENCE, ROOT, Daemon, check, equal
 
 from .lib import Client, lethectl, path_of, seconds_ago, seqs
 from .test_core_files import has_sanitizer
@@ -191,7 +191,7 @@ def test_saved_tokens(daemon):
     refuses(lethed(*read, data=b"a" * 20 + b"\0rest"), "zero byte")
 
 
-def test_saved_keys_and_manifests(daemon):
+def test_saved_keys(daemon):
     Client(daemon).send((94, "room"), from_uid="keyed")
     keys, proof = lethectl(daemon, "lethectl key list")[1], os.path.join(daemon.directory, "keyed.json")
     erase = ["erase", "keyed", "--since", "2026-01-01", "--file", proof, "--yes", "--keys"]
@@ -213,8 +213,16 @@ def test_saved_keys_and_manifests(daemon):
         for result in verdicts(data.encode()):
             refuses(result, cause)
 
-    full, manifest = (os.path.join(daemon.directory, name) for name in ("saved.full", "saved.manifest"))
-    equal(ctl(daemon, "backup", "--file", full, "--manifest", manifest)[0], 0)
-    text, backup = pathlib.Path(manifest).read_text(encoding="utf-8"), ["backup", "--file", full + ".diff", "--base"]
-    equal(ctl(daemon, *backup, saved(daemon, "saved.manifest", ("\ufeff\r\n" + text).encode()))[0], 0)
-    refuses(ctl(daemon, *backup, saved(daemon, "saved.manifest", text.encode("utf-16"))), "UTF-16")
+
+def test_saved_manifests():
+    with Daemon("--cluster-slot-count", "2") as daemon:  # the shared one must have had no backup
+        full, manifest = (os.path.join(daemon.directory, name) for name in ("saved.full", "saved.manifest"))
+        equal(ctl(daemon, "backup", "--file", full, "--manifest", manifest)[0], 0)
+        text, backup = pathlib.Path(manifest).read_text(encoding="utf-8"), [
+            "backup",
+            "--file",
+            full + ".diff",
+            "--base",
+        ]
+        equal(ctl(daemon, *backup, saved(daemon, "saved.manifest", ("\ufeff\r\n" + text).encode()))[0], 0)
+        refuses(ctl(daemon, *backup, saved(daemon, "saved.manifest", text.encode("utf-16"))), "UTF-16")

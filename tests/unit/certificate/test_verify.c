@@ -487,7 +487,8 @@ START_TEST(errors_say_what_is_wrong)
         const char *text;
         enum err err;
         const char *error;
-    } rows[] = {{"", ERR_NOT_SUPPORTED, "the file does not begin with"},
+    } rows[] = {{"", ERR_NOT_SUPPORTED, "the file is empty"},
+                {"[]", ERR_NOT_SUPPORTED, "the file does not begin with"},
                 {" {", ERR_BAD_FORMAT, "it is no certificate: "},
                 {"{}", ERR_BAD_FORMAT, "it is no certificate: it has no 'format'"},
                 {"{\"format\":\"lethe-certificate-2\"}", ERR_NOT_SUPPORTED, "this version does not know its 'format'"},
