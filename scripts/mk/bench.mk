@@ -49,6 +49,10 @@ bench-marks: all ## measure the room that 100,000 erased users take, and an impo
 bench-growth: all ## measure how the costs grow with messages, nodes, slots, channels and clients; writes docs/growth.md
 	$(Q)$(RUN_SUITE).bench.growth $(ARGS)
 
+.PHONY: bench-clients
+bench-clients: $(BUILD)/bin/lethed ## measure the CPU time and the memory of the client libraries (ARGS='python --against=CHECKOUT')
+	$(Q)$(RUN_SUITE).bench.clients $(ARGS)
+
 .PHONY: bench-prosody
 bench-prosody: all ## compare the storage module for Prosody with its SQL module: a morning, and single calls (ARGS=--users=10)
 	$(Q)$(RUN_SUITE).bench.prosody $(ARGS)
@@ -75,6 +79,7 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-aged ARGS='--deleted 1000 --rounds 1'" \
 	    "once: bench-prosody ARGS='--users 2 --messages 1100'" \
 	    "once: bench-cost ARGS='--work put-1'" \
+	    "once: bench-clients ARGS='--rounds 1 --calls 5 --messages 1000'" \
 	    "once: bench-marks ARGS='--users 1000 --lines 1000'" \
 	    "once: bench-quick ARGS='--seconds 1'" \
 	    "once: bench-compare ARGS='--seconds 1 --rounds 1 --output $(BRIEF_PAGES)/rates.md'" \
