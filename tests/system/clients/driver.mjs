@@ -22,6 +22,14 @@ async function settle(result, take = 10000) {
   return items;
 }
 
+/** The test replies with a piece, with null for the end, or with false for a failure. */
+async function* piecesAt(lethe, url) {
+  for (let piece; (piece = await (await fetch(url, { method: "POST" })).json()) !== null;) {
+    if (piece === false) throw new lethe.LetheError({ status: 0, code: "model", detail: "the model has failed" });
+    yield piece;
+  }
+}
+
 /** Returns a function that takes a command and returns its reply, both as JSON. */
 export function driverOf(lethe) {
   const copies = new Map();
@@ -71,6 +79,7 @@ export function driverOf(lethe) {
     trim: lethe.trim,
     shiftClock: (seconds) => void (Date.now = () => realNow() + 1000 * seconds),
     shown: async (channel) => lethe.messagesOf(await cache.get(channel)),
+    piecesIn: async (channel) => (await settle(client.history(channel))).map(lethe.isPiece),
 
     /** Returns the first items of a stream, with the code of each error in its place. null is the end. */
     async outcomes(method, ...values) {
@@ -108,6 +117,7 @@ export function driverOf(lethe) {
   return async (line) => {
     const [name, given, options, take] = JSON.parse(line);
     const values = given.map((one) => (one?.$users ? new Set(one.$users) : objects.get(one) ?? one));
+    if (name === "streamAnswer") values[2] = values[2].$pieces ? piecesAt(lethe, values[2].$pieces) : values[2];
     if (name === "channels" || name === "deletes") values[0] ??= undefined; // JSON has only null
     let reply;
     try {

@@ -15,6 +15,7 @@ import os
 import random
 import sys
 import time
+import urllib.request
 
 import lethe
 
@@ -87,7 +88,24 @@ OBJECTS = {
 }
 
 
+def next_piece(url):
+    """The test replies with a piece, with null for the end, or with false for a failure."""
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, b"") as reply:
+        piece = json.load(reply)
+    if piece is False:
+        raise lethe.LetheError({"status": 0, "code": "model", "detail": "the model has failed"})
+    return piece
+
+
+async def later_pieces(url):
+    while (piece := await asyncio.to_thread(next_piece, url)) is not None:
+        yield piece
+
+
 def argument_of(value):
+    if isinstance(value, dict) and "$pieces" in value:
+        url = value["$pieces"]
+        return iter(lambda: next_piece(url), None) if MODE in ("plain", "fork") else later_pieces(url)
     if isinstance(value, dict) and "$users" in value:
         return set(value["$users"])
     return OBJECTS.get(str(value), value)
@@ -125,6 +143,9 @@ class Commands:
 
     def shown(self, channel):
         return lethe.messages_of(Cache().get(channel))
+
+    async def pieces_in(self, channel):
+        return [lethe.is_piece(one) for one in await settle(self.client.history(channel))]
 
     async def outcomes(self, method, *arguments, count, **options):
         """Returns the first items of a stream, with the code of each error in its place. None is the end."""

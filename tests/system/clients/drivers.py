@@ -173,24 +173,31 @@ def serving(handler, port=0):
 
 
 @contextlib.contextmanager
-def proxied(nodes, call, requests=None, retry_for=60):
+def proxied(nodes, call, requests=None, retry_for=60, fault_for=None):
     """Puts a proxy before the client, and yields a list of faults, one for each of the next requests.
 
     A fault gets a function that forwards the request, and returns (status, body, headers), or None to close the
-    connection. `requests` receives the method, the target and the body of each request."""
+    connection. `requests` receives the method, the target and the body of each request.
+
+    fault_for: chooses the fault from these three instead. The proxy then also passes on ETag and If-Match."""
     faults = []
+
+    def passed(headers, name):
+        return {name: headers[name]} if fault_for and name in headers else {}
 
     class Proxy(Handler):
         def do_GET(self):
             body = self.rfile.read(int(self.headers.get("Content-Length", 0))) or None
 
             def forward():
-                reply = nodes.node(1).insist(self.command, self.path, body)
-                return reply.status, reply.body, {"Content-Type": reply.type}
+                reply = nodes.node(1).insist(self.command, self.path, body, passed(self.headers, "If-Match"))
+                return reply.status, reply.body, {"Content-Type": reply.type} | passed(reply.headers, "ETag")
 
+            request = (self.command, self.path, json.loads(body or "{}"))
             if requests is not None:
-                requests.append((self.command, self.path, json.loads(body or "{}")))
-            if reply := (faults.pop(0) if faults else intact)(forward):
+                requests.append(request)
+            fault = faults.pop(0) if faults else fault_for and fault_for(*request)
+            if reply := (fault or intact)(forward):
                 self.reply(*reply)
 
         do_POST = do_PUT = do_DELETE = do_GET

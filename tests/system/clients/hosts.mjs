@@ -147,6 +147,27 @@ const tests = {
     assert.deepEqual((await client.message("9/numbers", 1)).payload, payload);
   },
 
+  async "an answer ends with its signal"() {
+    const client = new Client(server);
+    const control = new AbortController();
+    const seq = (await client.send("9/aborted", "why?", ann)).message_seq;
+    async function* words() {
+      yield "a";
+      await new Promise(() => {});
+    }
+    const writing = client.streamAnswer("9/aborted", seq, words(), { ...ann, signal: control.signal });
+    const aborted = assert.rejects(writing, { name: "AbortError" });
+    let last;
+    for await (last of client.followAnswer("9/aborted", seq, { ...ann, wait: LONG })) {
+      if (last.added === "a") control.abort();
+    }
+    await aborted;
+    assert.deepEqual(last, { event: "gone" });
+
+    await client.streamAnswer("9/aborted", seq, ["a", "b"], { ...ann, payload: (text) => ({ text }) });
+    assert.deepEqual((await all(client.history("9/aborted"))).map((one) => one.payload), ["why?", { text: "ab" }]);
+  },
+
   async "options are checked, times are milliseconds, and retries are logged"() {
     const lines = [];
     const logger = { info: (line) => lines.push(line) };

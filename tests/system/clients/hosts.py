@@ -306,6 +306,34 @@ def test_proxy_variables_are_ignored_and_retries_are_logged():
     assert "retrying" in lines[0] and NO_SERVER in lines[0], lines
 
 
+def test_an_answer_ends_with_its_task():
+    async def main():
+        client, closed = lethe.AsyncClient(SERVER), []
+        seq = (await client.send("9/cancelled", "why?", from_uid="ann"))["message_seq"]
+
+        async def words(pause):
+            try:
+                yield "a"
+                await asyncio.sleep(pause)
+            finally:
+                closed.append(pause)
+
+        task = asyncio.create_task(client.stream_answer("9/cancelled", seq, words(LONG), from_uid="ann"))
+        async for event in client.follow_answer("9/cancelled", seq, from_uid="ann", wait=PATIENCE):
+            if event.get("added") == "a":
+                task.cancel()
+        await asyncio.wait([task])
+        assert (event, task.cancelled(), closed) == ({"event": "gone"}, True, [LONG])
+
+        with raises(lethe.Invalid):  # it would block the task that writes
+            await client.stream_answer("9/cancelled", seq, ["a"], from_uid="ann")
+        await client.stream_answer("9/cancelled", seq, words(0), from_uid="ann", payload=lambda text: {"text": text})
+        assert [one["payload"] async for one in client.history("9/cancelled")] == ["why?", {"text": "a"}]
+        await client.close()
+
+    asyncio.run(main())
+
+
 for name, test in list(globals().items()):
     if name.startswith("test_"):
         print(name, flush=True)

@@ -12,7 +12,7 @@ import sys
 from tests.lib import MissingTool, Runner, TemporaryCluster, free_port, run, tests_in
 from tests.lib.programs import CLIENT_PYTHON
 
-from . import contract, leaders, packages, suite
+from . import answers, contract, leaders, packages, suite
 from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver, for_each
 
 PYTHON_PLACES = ["plain", "fork", "loops", "cancels"]
@@ -74,6 +74,11 @@ def tests_of(nodes, drivers):
         tests["typescript: many open rooms"] = (for_each, suite.many_open_rooms, nodes, typescript)
     for name, test in (tests_in(vars(contract)) | tests_in(vars(suite))).items():
         tests[f"all: {name}"] = (for_each, test, nodes, drivers)
+    for name, test in tests_in(vars(answers)).items():
+        tests[f"answers: {name}"] = (for_each, test, nodes, drivers)
+    if any(not isinstance(call, BrowserDriver) for call in drivers):
+        tests["answers: a token for a prefix"] = (answers.a_token_for_a_prefix, nodes, drivers)
+    tests["answers: each client follows another"] = (answers.each_client_follows_another, nodes, drivers)
     one_of_each_language = list({call.is_python: call for call in drivers}.values())
     exporters = drivers if IS_FULL else one_of_each_language
     tests["all: an export of several requests"] = (for_each, suite.export_of_several_requests, nodes, exporters)

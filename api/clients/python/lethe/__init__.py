@@ -3,6 +3,7 @@
 from .blocking import Client
 from .client import AsyncClient
 from .copies import mark_read, mark_read_async, messages_of, trim, trim_async
+from .drafts import is_piece
 from .errors import (
     AlreadyDeleted,
     Conflict,
@@ -18,6 +19,10 @@ from .errors import (
 from .payloads import JsonNumber
 from .shapes import (
     AddressedMessage,
+    AnswerDone,
+    AnswerEvent,
+    AnswerGone,
+    AnswerText,
     Cache,
     Channel,
     ChannelRetention,
@@ -59,6 +64,10 @@ from .streams import AsyncStream, Stream
 __all__ = [
     "AddressedMessage",
     "AlreadyDeleted",
+    "AnswerDone",
+    "AnswerEvent",
+    "AnswerGone",
+    "AnswerText",
     "AsyncClient",
     "AsyncStream",
     "Cache",
@@ -108,6 +117,7 @@ __all__ = [
     "Store",
     "Stream",
     "Unavailable",
+    "is_piece",
     "mark_read",
     "mark_read_async",
     "messages_of",

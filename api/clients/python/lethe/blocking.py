@@ -77,6 +77,8 @@ class Client:
     channel = blocking(AsyncClient.channel)
     channels = iterating(AsyncClient.channels)
     tail = iterating(AsyncClient.tail)
+    stream_answer = blocking(AsyncClient.stream_answer)
+    follow_answer = iterating(AsyncClient.follow_answer)
     sync = blocking(AsyncClient.sync)
     watch = iterating(AsyncClient.watch)
     load_older = blocking(AsyncClient.load_older)

@@ -7,8 +7,9 @@ from typing import Literal, Self, TypeVar
 
 import httpx
 
-from . import writes
+from . import answers, writes
 from .connections import Pool
+from .drafts import Draft, Follower
 from .errors import Unavailable, problem_of, require
 from .feed import Feed
 from .parameters import (
@@ -34,6 +35,7 @@ from .parameters import (
 from .payloads import Json, message_of, payload_members
 from .shapes import (
     AddressedMessage,
+    AnswerEvent,
     Cache,
     Channel,
     ChannelRetention,
@@ -273,6 +275,50 @@ class AsyncClient:
         iteration. Only a position brings earlier deletes. After `heartbeat` quiet seconds, it yields a heartbeat.
         """
         return self._stream(Tail(self._net, channel, after_seq, position, heartbeat))
+
+    # Streamed answers
+
+    async def stream_answer(
+        self,
+        channel: str,
+        question_seq: int,
+        pieces: answers.Pieces,
+        *,
+        from_uid: str,
+        client_msg_no: str | None = None,
+        payload: Callable[[str], Payload] = str,
+        ttl: int = 60,
+    ) -> Sent:
+        """Shows the pieces of a text to `follow_answer` as they come, and then stores the text as one message.
+
+        pieces: strings, from an iterable for Client and an async iterable for AsyncClient. If it raises an error,
+            nothing is stored. A generator is closed at the end.
+        client_msg_no: names the answer; by default "answer-SEQ". If that is stored, it is returned as a `duplicate`.
+        payload: makes the payload of the message from the whole text.
+        ttl: the pieces expire this many seconds after their writer has died.
+
+        Raises Conflict if the question or a piece is deleted meanwhile, or if another call is writing this answer.
+        """
+        draft = Draft(self._net, channel, question_seq, from_uid, client_msg_no)
+        return await answers.stream(draft, pieces, payload, ttl)
+
+    def follow_answer(
+        self,
+        channel: str,
+        question_seq: int,
+        *,
+        from_uid: str,
+        client_msg_no: str | None = None,
+        wait: float = 15,
+        heartbeat: float = 15,
+    ) -> AsyncStream[AnswerEvent]:
+        """Yields the text so far of the `stream_answer` with these arguments, whenever it grows. Ends with the event
+        "done" or "gone".
+
+        wait: an answer that has not begun after this many seconds is "gone".
+        heartbeat: after this many quiet seconds, the text comes again.
+        """
+        return self._stream(Follower(Draft(self._net, channel, question_seq, from_uid, client_msg_no), wait, heartbeat))
 
     # Copies
 

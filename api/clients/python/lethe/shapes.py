@@ -236,6 +236,26 @@ class ResetEvent(TypedDict):
 Event = MessageEvent | DeleteEvent | HeartbeatEvent | ResetEvent
 
 
+class AnswerText(TypedDict):
+    event: Literal["text"]
+    text: str  # all of it so far
+    added: str  # its end, which is new since the last event
+
+
+class AnswerDone(TypedDict):
+    event: Literal["done"]
+    message: Message  # it can have more text than the last event
+
+
+class AnswerGone(TypedDict):
+    """The answer was deleted, or has no writer. Drop its text."""
+
+    event: Literal["gone"]
+
+
+AnswerEvent = AnswerText | AnswerDone | AnswerGone
+
+
 class CopiedMessage(Message):
     """A message as plain JSON: bytes are in base64, and a JsonNumber is a string. messages_of restores both."""
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The methods of the client.
+import { type Pieces, streamAnswer } from "./answers.js";
 import { MAX_NEWEST } from "./copies.js";
+import { Draft, Follower } from "./drafts.js";
 import { demand } from "./errors.js";
 import { Feed } from "./feed.js";
 import type {
@@ -17,6 +19,7 @@ import type {
   EditOptions,
   EraseOptions,
   FeedOptions,
+  FollowAnswerOptions,
   HistoryOptions,
   JobsOptions,
   LimitOptions,
@@ -34,6 +37,7 @@ import type {
   SinceOptions,
   StartDeleteOptions,
   StateOptions,
+  StreamAnswerOptions,
   SyncOptions,
   TailOptions,
   Time,
@@ -60,6 +64,7 @@ import {
 import { type Json, messageOf, payloadMembers } from "./payloads.js";
 import { Poller } from "./poller.js";
 import type {
+  AnswerEvent,
   Channel,
   ChannelRetention,
   Consumer,
@@ -238,6 +243,34 @@ export class Client {
   tail(channel: string, options: TailOptions = {}): Stream<TailEvent> {
     only(options, ["afterSeq", "position", "heartbeat"]);
     return streamOf(new Tail(this.net(), this.poller(), channel, options), options.signal);
+  }
+
+  // Streamed answers
+
+  /**
+   * Shows the pieces of a text to `followAnswer` as they come, and then stores the text as one message.
+   *
+   * If `pieces` throws, or the signal aborts, nothing is stored. Throws Conflict if the question or a piece is deleted
+   * meanwhile, or if another call is writing this answer.
+   */
+  async streamAnswer(
+    channel: string,
+    questionSeq: number,
+    pieces: Pieces,
+    options: StreamAnswerOptions,
+  ): Promise<Sent> {
+    only(options, ["fromUid", "clientMsgNo", "payload", "ttl"]);
+    return streamAnswer(new Draft(this.net(), channel, questionSeq, options), pieces, options);
+  }
+
+  /**
+   * Yields the text so far of the `streamAnswer` with these arguments, whenever it grows. Ends with the event "done" or
+   * "gone".
+   */
+  followAnswer(channel: string, questionSeq: number, options: FollowAnswerOptions): Stream<AnswerEvent> {
+    only(options, ["fromUid", "clientMsgNo", "wait", "heartbeat"]);
+    const draft = new Draft(this.net(), channel, questionSeq, options);
+    return streamOf(new Follower(draft, this.poller(), options), options.signal);
   }
 
   // Copies

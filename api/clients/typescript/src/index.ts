@@ -2,6 +2,7 @@
 // A client for Lethe, for every runtime that has `fetch`.
 export { Client } from "./client.js";
 export { markRead, messagesOf, trim } from "./copies.js";
+export { isPiece } from "./drafts.js";
 export {
   AlreadyDeleted,
   Conflict,

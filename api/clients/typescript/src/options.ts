@@ -143,6 +143,26 @@ export interface TailOptions extends CallOptions {
   heartbeat?: number;
 }
 
+export interface AnswerOptions extends CallOptions {
+  fromUid: string;
+  /** Names the answer. Default: "answer-SEQ". If that is stored, `streamAnswer` returns it as a `duplicate`. */
+  clientMsgNo?: string;
+}
+
+export interface StreamAnswerOptions extends AnswerOptions {
+  /** Makes the payload of the message from the whole text. Default: the text itself. */
+  payload?: (text: string) => unknown;
+  /** The pieces expire this long after their writer has died, in whole seconds. Default: 60,000. */
+  ttl?: number;
+}
+
+export interface FollowAnswerOptions extends AnswerOptions {
+  /** An answer that has not begun after this time is "gone". Default: 15,000. */
+  wait?: number;
+  /** After this time without an event, the text comes again. Default: 15,000. */
+  heartbeat?: number;
+}
+
 export interface CopyOptions extends CallOptions {
   /**
    * The copy keeps at least this many of the newest messages. By default a new copy keeps all, and an existing one as

@@ -239,6 +239,16 @@ export type TailEvent =
   | { event: "delete"; ranges: SeqRange[]; position: string }
   | { event: "heartbeat" | "reset"; position: string };
 
+/**
+ * - text: `text` is all of it so far, and `added` its end, which is new since the last event.
+ * - done: the answer is stored. It can have more text than the last event.
+ * - gone: the answer was deleted, or has no writer. Drop its text.
+ */
+export type AnswerEvent =
+  | { event: "text"; text: string; added: string }
+  | { event: "done"; message: Message }
+  | { event: "gone" };
+
 /** A message as plain JSON: bytes are in base64, and a bigint or a JsonNumber is a string. messagesOf restores them. */
 export interface CopiedMessage extends Message {
   /** The exact payload, if it has such a number. */
