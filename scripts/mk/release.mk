@@ -13,6 +13,10 @@ client-packages: PYTHON := $(or $(wildcard /usr/bin/python3),$(PYTHON))
 client-packages: ## build the packages of the clients for Python, TypeScript and Prosody, in $(BUILD)/clients
 	$(Q)scripts/install-deps clients
 	$(Q)rm -rf $(CLIENT_PACKAGES) $(CLIENTS_TREE) && mkdir -p $(CLIENT_PACKAGES) && cp -R api/clients $(CLIENTS_TREE)
+# Each package has the page that the clients share.
+	$(Q)set -e; for page in python/lethe/clients.md typescript/clients.md; do \
+	    cp docs/reference/clients.md $(CLIENTS_TREE)/$$page; \
+	    sed -i "s,\.\./\.\./\.\./docs/reference/clients\.md,$${page#*/}," $(CLIENTS_TREE)/$${page%%/*}/README.md; done
 	$(Q)cd $(CLIENTS_TREE)/python && $(PYTHON) -m build --no-isolation >build.log 2>&1 || { cat build.log >&2; exit 1; }
 	$(Q)cp $(CLIENTS_TREE)/python/dist/lethe_client-$(VERSION)-py3-none-any.whl $(CLIENT_PACKAGES)
 # The versions of setuptools differ in how they spell this name.

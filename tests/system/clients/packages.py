@@ -14,6 +14,7 @@ from tests.lib.programs import CLIENT_PYTHON
 
 from .drivers import CLIENTS, COMPILED
 
+SHARED_PAGE = os.path.join(ROOT, "docs", "reference", "clients.md")
 CACHES = """
 const responses = new Map();
 const match = (url) => responses.get(url)?.clone();
@@ -32,15 +33,30 @@ def examples_of(page, language, nodes):
     return [text.replace("http://localhost:5001", nodes.servers()) for text in examples]
 
 
+def run_offline(project, commands, **environment):
+    offline = {"PIP_NO_INDEX": "1", "npm_config_offline": "true", "npm_config_cache": os.path.join(project, ".npm")}
+    run(["sh", "-ec", commands], 240, cwd=project, PATH="/usr/bin:" + os.environ["PATH"], **offline, **environment)
+
+
 def install(project, language):
     """Runs the commands of a README beside the files of `make client-packages`. Returns the text of the README.
     That target has installed what apt would; tests/system/package/release.py also runs apt, on new systems."""
     shutil.copytree(os.path.join(BUILD, "clients"), project, dirs_exist_ok=True)
     readme = text_of(CLIENTS, language, "README.md")
     commands = re.sub(r"(?m)^sudo apt.*$", "", re.search(r"```sh\n(.*?)```", readme, re.DOTALL)[1])
-    offline = {"PIP_NO_INDEX": "1", "npm_config_offline": "true", "npm_config_cache": os.path.join(project, ".npm")}
-    run(["sh", "-ec", commands], 240, cwd=project, PATH="/usr/bin:" + os.environ["PATH"], **offline)
+    run_offline(project, commands)
     return readme
+
+
+def install_from_git(project, language):
+    """Runs the second block of commands. pip takes setuptools from the system, because it must not download it."""
+    commands = re.findall(r"```sh\n(.*?)```", text_of(CLIENTS, language, "README.md"), re.DOTALL)[1]
+    repository = os.path.join(project, "repository")
+    shutil.copytree(os.path.join(CLIENTS, language), os.path.join(repository, "api", "clients", language))
+    commit = "git init -q && git add . && git -c user.name=test -c user.email=test@example.org commit -qm test"
+    run(["sh", "-ec", commit], cwd=repository)
+    remove = "rm -rf *.tgz node_modules package-lock.json .venv/lib/*/site-packages/lethe*\n"
+    run_offline(project, remove + commands, REPOSITORY=f"file://{repository}", PIP_NO_BUILD_ISOLATION="0")
 
 
 def check_reference(readme, methods):
@@ -58,8 +74,12 @@ def python_package(nodes):
         readme = install(project, "python")
         (licence,) = glob.glob(project + "/.venv/lib/*/site-packages/lethe_client*/**/LICENSE", recursive=True)
         equal(text_of(licence), text_of(ROOT, "LICENSE"))
+        (page,) = glob.glob(project + "/.venv/lib/*/site-packages/lethe/clients.md")
+        equal(text_of(page), text_of(SHARED_PAGE))
         for text in examples_of(os.path.join(CLIENTS, "python", "README.md"), "python", nodes):
             run([os.path.join(project, ".venv", "bin", "python"), "-c", text], 120, cwd=project)
+        install_from_git(project, "python")
+        run([os.path.join(project, ".venv", "bin", "python"), "-I", "-c", "from lethe import Client"], cwd=project)
     program = "import lethe; print(*(n for n in {*vars(lethe.Client), *vars(lethe.AsyncClient)} if n[0] != '_'))"
     check_reference(readme, run([CLIENT_PYTHON, "-c", program])[1].split())
 
@@ -68,8 +88,12 @@ def typescript_package(nodes):
     with tempfile.TemporaryDirectory(prefix="lethe-") as project:
         readme = install(project, "typescript")
         equal(text_of(project, "node_modules", "lethe-client", "LICENSE"), text_of(ROOT, "LICENSE"))
+        equal(text_of(project, "node_modules", "lethe-client", "clients.md"), text_of(SHARED_PAGE))
+        check("](clients.md)" in text_of(project, "node_modules", "lethe-client", "README.md"), "no link to that page")
         for text in examples_of(os.path.join(CLIENTS, "typescript", "README.md"), "js", nodes):
             run(["node", "--input-type=module", "-e", CACHES + text], 120, cwd=project)
+        install_from_git(project, "typescript")
+        run(["node", "--input-type=module", "-e", 'import { Client } from "lethe-client"'], cwd=project)
     declarations = text_of(COMPILED, "client.d.ts")
     check_reference(readme, set(re.findall(r"(?m)^    (\w+)[(<]", declarations)) - {"constructor"})
 
