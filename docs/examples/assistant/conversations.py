@@ -4,7 +4,8 @@
 The channel 2/USER/NAME has the conversation. The id of a message is its client_msg_no.
 
     {"role": "user" or "assistant", "text", "parent"}    a turn. Turns with the same parent begin branches
-    {"role": "choice", "parent"}                         the user has switched to the branch that ends there
+    {"role": "choice", "parent"}                         the user has switched to the branch that ends there. With
+                                                         "is_request", they want another answer to that question
     {"role": "title", "text"}                            the title that the user has chosen; a later rename edits it
 
 The last turn or choice decides which branch is shown. An answer that is incomplete has an "ending": "stopped",
@@ -13,7 +14,7 @@ The last turn or choice decides which branch is shown. An answer that is incompl
 Without a chosen title, the beginning of the first turn is shown. A copy of that beginning would outlast the delete of
 the turn. The sidebar gets only the first message, so a rename marks that with "is_renamed".
 
-The channel 3/USER/NAME has the draft: the parts of the answer that is growing (answers.py).
+While an answer grows, the channel also has its pieces, which the client writes and deletes (answers.py).
 
 Everything is sent as the user, also the answers. They quote the user, and an erasure selects by sender.
 """
@@ -22,7 +23,7 @@ import os
 import ssl
 from collections.abc import Iterable
 
-from lethe import Client, Held, Message
+from lethe import AnswerEvent, Client, Message, Stream, is_piece
 
 lethe = Client(
     os.environ.get("LETHE_SERVER", "localhost:5001"),
@@ -33,7 +34,7 @@ lethe = Client(
 ROOT = ""  # the parent of a first question
 TITLE_CHARACTERS = 80
 SIDEBAR_PAGE = 20
-TYPES = dict.fromkeys(("role", "text", "parent", "ending", "answer", "question"), str)
+TYPES = dict.fromkeys(("role", "text", "parent", "ending"), str)
 TYPES |= {"files": list, "extra": dict}
 
 
@@ -54,8 +55,13 @@ def payload_of(message: Message) -> dict:
 class Tree:
     """The title and the turns that the messages of a conversation describe."""
 
-    def __init__(self, messages: Iterable[Message]) -> None:
+    def __init__(self, messages: Iterable[Message], state: dict | None = None) -> None:
+        """state: that of the channel, from before the messages were read."""
+        self.etag, self.last_seq = (state["etag"], state["last_seq"]) if state else ("", 0)
         messages = list(messages)
+        pieces = [one["payload"] for one in messages if is_piece(one)]
+        messages = [one for one in messages if not is_piece(one)]
+        self.seqs: dict[str, int] = {}  # of all messages, by id
         self.title = title_in(messages) if messages else ""
         self.turns: dict[str, dict] = {}  # by id, each after its parent
         self.current = ROOT  # the last turn of the branch that is shown
@@ -65,12 +71,19 @@ class Tree:
             key, payload = message["client_msg_no"] or message["message_id"], payload_of(message)
             if key in nearest:
                 continue
+            self.seqs[key] = message["message_seq"]
             parent = nearest.get(payload.get("parent"), self.current)
             if is_turn(payload):
                 self.turns[key] = turn_of(key, parent, payload)
             nearest[key] = key if key in self.turns else parent
             if key in self.turns or payload.get("role") == "choice":
                 self.current = nearest[key]
+
+        self.answering: dict | None = None  # the last answer, if it is unfinished. Its writer may have died
+        for piece in pieces[-1:]:
+            parent = next((key for key in self.turns if self.seqs[key] == piece["question_seq"]), None)
+            if parent and piece["answer"] not in self.seqs:
+                self.answering = {"id": piece["answer"], "parent": parent, "seq": piece["question_seq"]}
 
     def find(self, key: str) -> dict:
         if key not in self.turns:
@@ -139,15 +152,6 @@ def gives_title(first: Message) -> bool:
     return bool(payload["text"]) and (payload.get("role") == "title" or is_only_source)
 
 
-def clear(channel: str, dry_run: bool = False) -> None:
-    """A legal hold also refuses to clear an empty channel. That is no error, because it keeps nothing."""
-    try:
-        lethe.clear(channel, dry_run=dry_run)
-    except Held:
-        if lethe.channel(channel)["message_count"]:
-            raise
-
-
 @dataclasses.dataclass(frozen=True)
 class Conversation:
     user: str
@@ -157,16 +161,13 @@ class Conversation:
     def channel(self) -> str:
         return f"2/{self.user}/{self.name}"
 
-    @property
-    def draft_channel(self) -> str:
-        return f"3/{self.user}/{self.name}"
-
     def read(self) -> Tree:
-        return Tree(lethe.history(self.channel))
+        state = lethe.channel(self.channel)
+        return Tree(lethe.history(self.channel), state)
 
-    def begin(self, key: str, question: dict) -> None:
-        """Stores the first question."""
-        lethe.send(self.channel, question, from_uid=self.user, client_msg_no=key)
+    def follow(self, answering: dict) -> Stream[AnswerEvent]:
+        options = {"from_uid": self.user, "client_msg_no": answering["id"], "wait": 0, "heartbeat": 1}
+        return lethe.follow_answer(self.channel, answering["seq"], **options)
 
     def append(self, payload: dict, key: str | None = None) -> None:
         """Stores a message once. Raises Conflict if the conversation was deleted, so that nothing late revives it."""
@@ -198,12 +199,8 @@ class Conversation:
         return title
 
     def delete(self) -> None:
-        """The turns go last. So after any error the user still sees the conversation, and can delete it again."""
-        clear(self.channel, dry_run=True)  # a hold of the turns must not cost the answer that is growing
-
-        for channel in (self.draft_channel, self.channel):
-            while lethe.channel(channel)["message_count"]:  # `clear` leaves what an answer adds meanwhile
-                clear(channel)
+        while lethe.channel(self.channel)["message_count"]:  # `clear` leaves what an answer adds meanwhile
+            lethe.clear(self.channel)
 
 
 def recent(user: str, cursor: str | None) -> tuple[list[dict], str | None]:

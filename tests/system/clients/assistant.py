@@ -140,12 +140,16 @@ class User:
     def titles(self):
         return [one["title"] for one in self.ask("GET", "/titles").json]
 
-    def path(self, channel_type=2, name="talk"):
-        return f"/v1/channels/{channel_type}/{self.id}%2F{name}"
+    def path(self, name="talk"):
+        return f"/v1/channels/2/{self.id}%2F{name}"
 
-    def hold(self, channel_type):
-        body = {"channel_prefix": f"{self.id}/", "channel_type": channel_type, "reason": "a test"}
-        self.site.node.ask("PUT", f"/v1/admin/holds/{self.id}-{channel_type}", body, expect=200)
+    def hold(self):
+        body = {"channel_prefix": f"{self.id}/", "reason": "a test"}
+        self.site.node.ask("PUT", f"/v1/admin/holds/{self.id}", body, expect=200)
+
+    def has_messages(self, count, name="talk"):
+        """The pieces of an answer are deleted a moment after its end."""
+        wait_until(lambda: self.site.node.ask("GET", self.path(name)).json["message_count"] == count, PATIENCE, name)
 
     def talk(self):
         """Begins the conversation "talk", and returns its page."""
@@ -153,6 +157,7 @@ class User:
         self.ask("POST", "/ask/talk", "one")
         self.site.say("1", END)
         page.shows("one", "1")
+        self.has_messages(2)
         return page
 
     def erase(self):
@@ -181,9 +186,8 @@ class Page:
             self.bytes += len(line)
             if line.startswith(b"data: "):
                 event = json.loads(line[6:])
-                self.draft = (self.draft if event["answering"] == self.last.get("answering") else "") + "".join(
-                    event["draft"]
-                )
+                is_same_answer = event["answering"] == self.last.get("answering")
+                self.draft = (self.draft if is_same_answer else "") + event["draft"]
                 self.turns = {key: one for key, one in self.turns.items() if key not in event["removed"]}
                 self.turns |= {one["id"]: one for one in event["turns"]}
                 self.last = event
@@ -234,7 +238,7 @@ def test_an_answer_outlasts_its_server(site):
     user.ask("POST", "/ask/silent", "think")
     thinking = site.say()
     for number in signal.SIGTERM, signal.SIGKILL:
-        page, process = Page(user, number.name), site.start(port)
+        page, process = Page(user, number.name), site.start(port, "import answers; answers.TTL = 6")
         user.ask("POST", f"/ask/{number.name}", "stop", port=port)
         call = site.say("some")
         page.grows_to("some")
@@ -247,11 +251,12 @@ def test_an_answer_outlasts_its_server(site):
         process.send_signal(number)
         process.wait(PATIENCE)
         if number == signal.SIGTERM:
-            equal(Page(user, number.name).last["answering"], None, "an orderly exit does not wait for the lease")
-        page.shows("stop", "some[stopped]", "die", "half[interrupted]")
+            equal(Page(user, number.name).last["answering"], None, "an orderly exit does not wait for the ttl")
+        kept = ["half[interrupted]"] if number == signal.SIGTERM else []
+        page.shows("stop", "some[stopped]", "die", *kept)
         user.ask("POST", f"/ask/{number.name}", "fail")
-        equal(site.say("a bit", FAIL).turns, ["stop", "some", "die", "half", "fail"])
-        page.shows("stop", "some[stopped]", "die", "half[interrupted]", "fail", "a bit[failed]")
+        equal(site.say("a bit", FAIL).turns, ["stop", "some", "die", *["half" for _ in kept], "fail"])
+        page.shows("stop", "some[stopped]", "die", *kept, "fail", "a bit[failed]")
     thinking.put("at last")
     thinking.put(END)
     silent.shows("think", "at last")
@@ -366,7 +371,7 @@ def test_imported_conversations(site):
 
 
 def test_a_legal_hold(site):
-    """The parts of answers stay in their channel, and the conversation continues."""
+    """The pieces of answers stay in their channel, and the conversation continues."""
     user = User(site)
     site.node.ask("PUT", "/v1/admin/holds/case", {"channel_prefix": f"{user.id}/held", "reason": "a test"}, expect=200)
     for name in "free", "held":
@@ -378,6 +383,7 @@ def test_a_legal_hold(site):
         user.ask("POST", f"/ask/{name}", "two")
         site.say("2", END)
         page.shows("one", "1[stopped]", "two", "2")
+    user.has_messages(4, "free")
     user.ask("POST", "/delete/held", expect=423)
     report = user.erase()
     check(report["state"] == "held" and report["deleted"] == 4 and report["held"] >= 4, report)
@@ -387,52 +393,64 @@ def test_a_legal_hold(site):
     equal((user.titles(), Page(user, "held").turns), ([], {}), "a closed account is shown")
 
 
-def test_a_hold_of_one_channel_of_a_conversation(site):
-    """A delete that is refused changes nothing, and one that has nothing to keep is not refused."""
+def test_a_delete_that_a_hold_refuses_costs_no_answer(site):
     user = User(site)
     page = user.talk()
-    user.hold(channel_type=2)
+    user.hold()
     user.ask("POST", "/ask/talk", "two")
     call = site.say("2")
     page.grows_to("2")
     user.ask("POST", "/delete/talk", expect=423)
     call.put(END)
     page.shows("one", "1", "two", "2")
-
-    wait_until(lambda: not site.node.ask("GET", user.path(3)).json["message_count"], PATIENCE, "an empty draft")
-    site.node.ask("DELETE", f"/v1/admin/holds/{user.id}-2?reason=over", expect=200)
-    user.hold(channel_type=3)
-    user.ask("POST", "/delete/talk")
-    equal(user.titles(), [])
-
-    user.talk()
-    user.ask("POST", "/delete/talk", expect=423)
-    equal(user.titles(), ["one"])
+    user.ask("POST", "/delete/empty")
 
 
-def test_parts_that_a_hold_keeps_are_no_answer(site):
+def test_a_repeated_question_is_answered(site):
+    """Lethe went down after the first attempt had stored the question."""
     user = User(site)
-    user.hold(channel_type=3)
-    user.ask("POST", "/ask/talk?parent=none", "refused", expect=404)
-    user.talk()
-
-    last_seq = site.node.ask("GET", user.path()).json["last_seq"]
-    site.node.ask("DELETE", f"{user.path()}/messages/{last_seq}", expect=200)
-    wait_until(lambda: not Page(user).last["answering"], PATIENCE, "the deleted answer is not shown as a draft")
-
-
-def test_a_repeated_question_is_stored(site):
-    """Lethe went down after the first attempt had begun its draft, so that attempt could not remove it."""
-    user = User(site)
-    part = {"answer": "a-answer", "question": "a", "text": ""}
-    site.node.ask("POST", f"{user.path(3)}/messages", {"from_uid": user.id, "payload": part}, expect=201)
+    question = {"from_uid": user.id, "client_msg_no": "a", "payload": {"role": "user", "text": "one", "parent": ""}}
+    site.node.ask("POST", f"{user.path()}/messages", question, expect=201)
     user.ask("POST", "/ask/talk?key=a", "one")
-    equal([turn["text"] for turn in Page(user).turns.values()], ["one"])
+    site.say("1", END)
+    Page(user).shows("one", "1")
+
+
+def test_a_conversation_of_the_first_release(site):
+    """That version had the parts of an answer in a channel of type 3. Here it has died during one."""
+    user = User(site)
+    for key, payload in (
+        ("a", {"role": "user", "text": "one", "parent": ""}),
+        ("a-answer", {"role": "assistant", "text": "1", "parent": "a", "ending": "interrupted"}),
+        ("b-answer", {"role": "assistant", "text": "other", "parent": "a"}),
+        ("c", {"role": "choice", "parent": "a-answer"}),
+        ("d", {"role": "user", "text": "two", "parent": "a-answer"}),
+    ):
+        site.node.ask(
+            "POST", f"{user.path()}/messages", {"from_uid": user.id, "client_msg_no": key, "payload": payload}
+        )
+    part = {"from_uid": user.id, "payload": {"answer": "d-answer", "question": "d", "text": "half"}, "ttl": "12h"}
+    site.node.ask("POST", f"/v1/channels/3/{user.id}%2Ftalk/messages", part, expect=201)
+    page = Page(user)
+    equal((user.titles(), page.branch(), len(page.turns)), (["one"], ["one", "1[interrupted]", "two"], 4))
+
+
+def test_a_turn_is_deleted_while_an_answer_grows(site):
+    user = User(site)
+    page = user.talk()
+    user.ask("POST", "/ask/talk", "two")
+    call = site.say("2")
+    page.grows_to("2")
+    site.node.ask("DELETE", f"{user.path()}/messages/1", expect=200)
+    page.until(lambda: page.branch() == ["1", "two"])
+    equal(page.draft, "2")
+    call.put(END)
+    page.shows("1", "two", "2")
 
 
 def test_a_new_conversation_inherits_no_answer(site):
     user, port = User(site), free_port()
-    process = site.start(port, "import answers; answers.HEARTBEAT = 3600")
+    process = site.start(port, "import lethe.answers; lethe.answers.LOOK_PAUSE = 3600")
     user.ask("POST", "/ask/talk", "old", port=port)
     call = site.say("secret")
     Page(user).grows_to("secret")
@@ -501,8 +519,7 @@ def test_odd_payloads_stop_nothing(site):
     messages = [{"payload": payload, "payload_encoding": "json"} for payload in odd]
     messages.append({"payload": "/wA=", "payload_encoding": "base64"})
     body = {"messages": [one | {"from_uid": user.id, "client_msg_no": str(at)} for at, one in enumerate(messages)]}
-    for channel_type in (2, 3):
-        equal(site.node.ask("POST", f"{user.path(channel_type)}/messages:batch", body).json["failed_count"], 0)
+    equal(site.node.ask("POST", f"{user.path()}/messages:batch", body).json["failed_count"], 0)
     equal(user.titles(), ["Untitled"])
     check("/wA=" in [one["content"] for one in user.ask("GET", "/export").json["messages"]], "bytes in the export")
 
@@ -600,7 +617,7 @@ def test_messages_that_are_not_turns(site):
         expect=201,
     )
     equal(Page(user).branch(), ["one", "1"])
-    site.node.ask("DELETE", path + "?start_seq=1&end_seq=2", expect=200)
+    site.node.ask("POST", f"{user.path()}/deletes", {"keep": 1}, expect=200)
     equal([one["title"] for one in user.ask("GET", "/titles").json], ["Untitled"])
 
 

@@ -62,7 +62,7 @@ function apply({ title, current, answering, turns, removed, draft }, isFirst) {
 
   for (const turn of turns) state.turns.set(turn.id, turn);
   for (const id of removed) state.turns.delete(id);
-  Object.assign(state, { title, current, answering, draft: (isSameAnswer ? state.draft : "") + draft.join("") });
+  Object.assign(state, { title, current, answering, draft: (isSameAnswer ? state.draft : "") + draft });
 
   if (isFirst || !isSameAnswer || !isSameTree) render();
   fill($("draft"), markdown(state.draft));
