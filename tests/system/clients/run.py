@@ -8,6 +8,7 @@ import contextlib
 import os
 import shutil
 import sys
+import tempfile
 
 from tests.lib import MissingTool, Runner, TemporaryCluster, free_port, run, tests_in
 from tests.lib.programs import CLIENT_PYTHON
@@ -19,15 +20,37 @@ PYTHON_PLACES = ["plain", "fork", "loops", "cancels"]
 TYPESCRIPT_PLACES = ["node", "chromium"]
 
 
-def python_hosts(nodes):
+def need_uvloop():
     if run([CLIENT_PYTHON, "-c", "import uvloop"], may_fail=True)[0]:
         raise MissingTool("no uvloop: scripts/install-deps")
+
+
+def python_hosts(nodes):
+    need_uvloop()
     run([CLIENT_PYTHON, os.path.join(HERE, "hosts.py"), nodes.node(1).address, free_port()], 240)
 
 
 def typescript_hosts(nodes):
     module = os.path.join(COMPILED, "index.js")
     run(["node", os.path.join(HERE, "hosts.mjs"), module, nodes.node(1).address, free_port()], 240)
+
+
+def python_sockets():
+    need_uvloop()
+    with tempfile.TemporaryDirectory(prefix="lethe-") as folder:
+        certificate, key = os.path.join(folder, "certificate"), os.path.join(folder, "key")
+        name = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]
+        run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", *name, "-out", certificate, "-keyout", key])
+        run([CLIENT_PYTHON, os.path.join(HERE, "sockets.py"), certificate, key], 240)
+
+
+def python_sizes(nodes):
+    run([CLIENT_PYTHON, os.path.join(HERE, "sizes.py"), nodes.node(1).address, free_port()], 240)
+
+
+def typescript_sizes(nodes):
+    module = os.path.join(COMPILED, "index.js")
+    run(["node", os.path.join(HERE, "sizes.mjs"), module, nodes.node(1).address, free_port()], 240)
 
 
 def find_places(runner):
@@ -63,6 +86,8 @@ def tests_of(nodes, drivers):
             tests["python: package"] = (packages.python_package, nodes)
         tests["python: the cache of the README"] = (packages.python_cache, nodes)
         tests["python: hosts"] = (python_hosts, nodes)
+        tests["python: sockets"] = (python_sockets,)
+        tests["python: sizes"] = (python_sizes, nodes)
     if typescript := [call for call in drivers if not call.is_python]:
         if IS_FULL:
             tests["typescript: package"] = (packages.typescript_package, nodes)
@@ -71,6 +96,7 @@ def tests_of(nodes, drivers):
             if isinstance(call, BrowserDriver):
                 tests["typescript: the cache of the README"] = (packages.typescript_cache, nodes, call.browser)
         tests["typescript: hosts"] = (typescript_hosts, nodes)
+        tests["typescript: sizes"] = (typescript_sizes, nodes)
         tests["typescript: many open rooms"] = (for_each, suite.many_open_rooms, nodes, typescript)
     for name, test in (tests_in(vars(contract)) | tests_in(vars(suite))).items():
         tests[f"all: {name}"] = (for_each, test, nodes, drivers)

@@ -108,7 +108,7 @@ class Writer:
         """
         draft = self.draft
         reply = await self.net.call(Request("GET", draft.path, expect="last_seq"), Attempts(self.net))
-        etag = reply.headers.get("ETag", "").removeprefix("W/")
+        etag = reply.headers.get("etag", "").removeprefix("W/")
         require(etag, "a streamed answer needs the header ETag, which a proxy hides")
         if etag == self.etag:
             return None
@@ -158,7 +158,7 @@ class Writer:
                 continue
 
             writes.check_stored([reply.value])
-            self.etag = reply.headers.get("ETag", "").removeprefix("W/") if key else ""
+            self.etag = reply.headers.get("etag", "").removeprefix("W/") if key else ""
             return reply.value
 
     async def send(self, body: Members) -> Sent:

@@ -58,7 +58,7 @@ from .shapes import (
     StartedJob,
     Store,
 )
-from .streams import AsyncStream, Export, ListedMessages, Pages, Reversed, Source
+from .streams import AsyncStream, Export, ListedMessages, Newest, Pages, Source
 from .sync import Sync, Watch, load_older
 from .tail import Tail
 from .transport import SCAN_TIME, Attempts, Request, Transport, Write
@@ -234,12 +234,12 @@ class AsyncClient:
         start: Members = {"after_seq": after_seq, "before_seq": before_seq, "order": "desc" if from_the_end else "asc"}
         start |= period_members(since, until)
         pages = Pages(self._net, path, "messages", message_of, limit, start=start)
-        return self._stream(Reversed(pages) if from_the_end and not newest_first else pages)
+        return self._stream(Newest(pages) if from_the_end and not newest_first else pages)
 
     async def channel(self, channel: str) -> Channel:
         """Returns the state of a channel, with its `etag`. A channel that was never used is empty."""
         reply = await self._net.call(Request("GET", path_of(channel), expect="last_seq"), Attempts(self._net))
-        etag = reply.headers.get("ETag", "").removeprefix("W/")  # a proxy that compresses adds W/
+        etag = reply.headers.get("etag", "").removeprefix("W/")  # a proxy that compresses adds W/
         state: Channel = with_name(reply.value) | {"etag": etag}
         return state
 

@@ -3,10 +3,10 @@
 
 1. An exchange has a connection to itself, and returns it to the pool only after a complete reply.
 2. A connection is used only in the process and the event loop that opened it.
-3. A cancel does not reach httpx, whose pool can leak or stay locked then. The exchange runs in a task of its own, and
-   ends because its socket is shut down.
+3. A cancel does not reach the connection, because the pool of httpx can leak or stay locked then. The exchange runs in
+   a task of its own, and ends because its socket is shut down.
 
-So a connection here is an httpx client with one socket.
+A connection is a socket (sockets.py), or with the option `http_client` an httpx client (httpx_clients.py).
 """
 import asyncio
 import collections
@@ -14,92 +14,25 @@ import concurrent.futures
 import contextlib
 import contextvars
 import os
-import socket
 import ssl
 import threading
 import time
 import weakref
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from typing import Any, Protocol
+from collections.abc import AsyncGenerator, Awaitable, Callable
 
 import httpx
 
 from .errors import require
+from .exchanges import GIVEN_UP, Connection, Exchange
+from .httpx_clients import AsyncHttpxConnection, BlockingHttpxConnection, HttpClient, HttpxConnection
 from .leaders import TICK, WATCH_AFTER
+from .sockets import AsyncConnection, BlockingConnection, SocketConnection
 from .waiting import BlockingWaiter, Pending, Stop, Waiter, finish
 
 MAX_IDLE = 16  # connections to each node
 CONNECT_TIME = 1.5  # seconds for a blocking exchange that is watched, because it has no socket to shut down yet
 
-HttpClient = Any  # an httpx.Client for BlockingPool, and an httpx.AsyncClient for Pool
 Look = Callable[[], Awaitable[bool]]  # is called at each TICK of an exchange, and returns True to give it up
-GIVEN_UP = "the node is frozen or cut off"
-
-
-class Reader(Protocol):
-    def take(self, part: bytes) -> bool:
-        """Takes a part of a successful reply. Returns True if the rest is not needed."""
-
-
-class Connection:
-    def __init__(self, http: HttpClient, is_ours: bool) -> None:
-        self.http = http
-        self.is_ours = is_ours  # False: it is the caller's client, which is never closed here
-        self.socket: socket.socket | None = None
-
-
-def shut_down(connected: socket.socket) -> None:
-    """It uses a second descriptor, because a socket of uvloop refuses `shutdown`."""
-    with contextlib.suppress(OSError):  # it is closed already
-        with socket.fromfd(connected.fileno(), socket.AF_INET, socket.SOCK_STREAM) as twin:
-            twin.shutdown(socket.SHUT_RDWR)
-
-
-class Exchange:
-    """One request and its reply. `abort` can be called from any thread."""
-
-    def __init__(self, server: str, request: dict[str, Any], reader: Reader | None) -> None:
-        self.server = server
-        self.request = request  # the arguments of httpx's `stream`
-        self.reader = reader
-        self.response: httpx.Response
-        self.body = bytearray()  # what the reader has not taken
-        self.lock = threading.Lock()
-        self.connection: Connection | None = None
-        self.is_aborted = False
-
-    def take(self, part: bytes) -> bool:
-        if self.reader and self.response.is_success:
-            return self.reader.take(part)
-        self.body += part
-        return self.is_aborted
-
-    def trace(self, event: str, info: Mapping[str, Any]) -> None:
-        """Learns the socket of a new connection, from the `trace` extension of httpx."""
-        is_connected = event.endswith(("connect_tcp.complete", "start_tls.complete"))
-        if is_connected and self.connection and self.connection.is_ours:
-            self.connection.socket = connected = info["return_value"].get_extra_info("socket")
-            # httpx writes the headers and the body separately. In its old versions, the body would wait 40 ms.
-            with contextlib.suppress(OSError, AttributeError):  # a transport of the caller may have no TCP socket
-                connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if self.is_aborted:
-            self.abort()
-
-    async def trace_async(self, event: str, info: Mapping[str, Any]) -> None:
-        self.trace(event, info)
-
-    def abort(self) -> None:
-        """Without a socket, the exchange ends with its reply or its timeout."""
-        with self.lock:
-            self.is_aborted = True
-            if self.connection and self.connection.socket:
-                shut_down(self.connection.socket)
-
-    def detach(self) -> bool:
-        """Gives up the connection. Returns False if `abort` may have damaged it."""
-        with self.lock:
-            self.connection = None
-            return not self.is_aborted
 
 
 class Idle:
@@ -142,6 +75,8 @@ class Pool:
     """Runs exchanges in the running event loop."""
 
     http_class: type = httpx.AsyncClient
+    httpx_connection_class: type[HttpxConnection] = AsyncHttpxConnection
+    connection_class: type[SocketConnection] = AsyncConnection
     waiter = Waiter()
 
     def __init__(self, tls: ssl.SSLContext, http_client: HttpClient | Callable[[], HttpClient] | None) -> None:
@@ -168,15 +103,15 @@ class Pool:
                 self.idle.pop((pid, loop), None)
         return self.idle.setdefault(owner, Idle())
 
-    def new_connection(self) -> Connection:
+    def new_connection(self, server: str) -> Connection:
         if self.http_client is None:
-            return Connection(self.http_class(verify=self.tls, trust_env=False), is_ours=True)
+            return self.connection_class(server, self.tls)
         if callable(self.http_client):
-            return Connection(self.http_client(), is_ours=True)
+            return self.httpx_connection_class(self.http_client(), is_ours=True)
         self.first_owner = self.first_owner or (self.first_pid, self.owner()[1])
         detail = "'http_client' belongs to another process or event loop: pass a function that returns a new client"
         require(self.owner() == self.first_owner, detail)
-        return Connection(self.http_client, is_ours=False)
+        return self.httpx_connection_class(self.http_client, is_ours=False)
 
     async def run(self, exchange: Exchange, stop: Stop | None, look: Look | None) -> None:
         """Raises the errors of httpx, or Stopped."""
@@ -218,34 +153,27 @@ class Pool:
         finally:
             await self.close_idle(idle)
 
-    async def perform(self, exchange: Exchange, idle: Idle) -> None:
-        connection = idle.take(exchange.server) or self.new_connection()
+    async def reuse(self, server: str, idle: Idle) -> Connection | None:
+        while (connection := idle.take(server)) and not connection.is_usable():
+            await connection.close()
+        return connection
+
+    async def perform(self, exchange: Exchange, idle: Idle, stop: Stop | None = None) -> None:
+        server = exchange.server
+        connection = exchange.connection or await self.reuse(server, idle) or self.new_connection(server)
         exchange.connection = connection
         is_complete = False
         try:
-            is_complete = await self.transfer(exchange, connection.http)
+            with stop.calling(exchange.abort) if stop else contextlib.nullcontext():
+                is_complete = await connection.transfer(exchange)
         finally:
             is_reusable = exchange.detach() and is_complete
-            if connection.is_ours and not (is_reusable and idle.keep(exchange.server, connection)):
-                await self.disconnect(connection.http)
-
-    async def transfer(self, exchange: Exchange, http: HttpClient) -> bool:
-        """Returns whether the whole reply was read."""
-        async with http.stream(**exchange.request, extensions={"trace": exchange.trace_async}) as response:
-            exchange.response = response
-            async with contextlib.aclosing(response.aiter_bytes()) as parts:
-                async for part in parts:
-                    if exchange.take(part):
-                        return False
-        return True
-
-    async def disconnect(self, http: HttpClient) -> None:
-        with contextlib.suppress(RuntimeError):  # the end of the loop has cancelled httpx while it held a lock
-            await http.aclose()
+            if connection.is_ours and not (is_reusable and idle.keep(server, connection)):
+                await connection.close()
 
     async def close_idle(self, idle: Idle) -> None:
         for connection in idle.take_all():
-            await self.disconnect(connection.http)
+            await connection.close()
 
     async def close(self) -> None:
         """Closes the idle connections of the caller's process and loop. Busy ones are closed after their exchange."""
@@ -285,34 +213,37 @@ watchers: dict[int, Watcher] = {}  # by process: a child has neither the thread 
 
 
 class BlockingPool(Pool):
-    """Runs an exchange in the caller's thread, or in a new one if the caller must be able to stop at once."""
+    """Runs an exchange in the caller's thread. Nothing can interrupt that thread while it connects, which httpx may
+    do at any time. So if the caller must be able to stop at once, such an exchange runs in a new thread."""
 
     http_class = httpx.Client
+    httpx_connection_class = BlockingHttpxConnection
+    connection_class = BlockingConnection
     waiter = BlockingWaiter()
 
     def owner(self) -> Owner:
         return os.getpid(), None
 
     async def run(self, exchange: Exchange, stop: Stop | None, look: Look | None) -> None:
-        if stop:
-            await super().run(exchange, stop, look)
-        elif look:
-            await self.perform_watched(exchange, look)
-        else:
-            await self.perform(exchange, self.own_idle())
-
-    async def perform_watched(self, exchange: Exchange, look: Look) -> None:
-        timeout = exchange.request["timeout"]
-        timeout.connect = min(timeout.connect, CONNECT_TIME)
+        idle = self.own_idle()
+        if stop and self.http_client is None:
+            exchange.connection = await self.reuse(exchange.server, idle)
+        if stop and exchange.connection is None:
+            return await super().run(exchange, stop, look)
 
         watcher = watchers.get(os.getpid()) or watchers.setdefault(os.getpid(), Watcher())
         try:
-            watcher.add(exchange, look)
-            await self.perform(exchange, self.own_idle())
+            if look:
+                exchange.connect_timeout = min(exchange.connect_timeout, CONNECT_TIME)
+                watcher.add(exchange, look)
+            await self.perform(exchange, idle, stop)
+        except httpx.RequestError:
+            if stop:
+                stop.check()
+            raise
         finally:
             watcher.looks.pop(exchange, None)
-        if exchange.is_aborted:  # the reply may be incomplete
-            raise httpx.ReadError(GIVEN_UP)
+        exchange.check()  # the reply may be incomplete
 
     async def start(self, exchange: Exchange) -> Pending:
         done: concurrent.futures.Future[BaseException | None] = concurrent.futures.Future()
@@ -330,11 +261,3 @@ class BlockingPool(Pool):
         except RuntimeError:  # no thread can start, as in an `atexit` function
             work()
         return done
-
-    async def transfer(self, exchange: Exchange, http: HttpClient) -> bool:
-        with http.stream(**exchange.request, extensions={"trace": exchange.trace}) as response:
-            exchange.response = response
-            return not any(exchange.take(part) for part in response.iter_bytes())
-
-    async def disconnect(self, http: HttpClient) -> None:
-        http.close()

@@ -14,6 +14,8 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 CHANNEL_PATH = re.compile(r"/v1/channels/\d+/([\w.~%!*'()-]+)(?=[/?]|$)", re.ASCII)
+CLUSTER_ID = re.compile(r"[0-9a-f]{16}")
+DIGITS = re.compile(r"[1-9][0-9]{0,19}")
 MAX_SLOTS = 4096
 LIMITS = ("busy", "queue_full", "disk_full")  # a node that refuses with one of these works, and no other could help
 MIN_AVOID = 2  # seconds for which no hint leads to a node that has failed
@@ -49,7 +51,7 @@ def hash_of(path: str) -> int | None:
 
 def digits_in(headers: Mapping[str, str], name: str) -> str | None:
     value = headers.get(name, "")
-    return value if re.fullmatch(r"[1-9][0-9]{0,19}", value) else None
+    return value if DIGITS.fullmatch(value) else None
 
 
 class Leaders:
@@ -61,12 +63,12 @@ class Leaders:
 
     def identify(self, node: int, status: int, headers: Mapping[str, str]) -> bool:
         """Takes any reply, and returns whether it is from a node that works."""
-        if re.fullmatch(r"[0-9a-f]{16}", cluster := headers.get("Lethe-Cluster", "")):
+        if CLUSTER_ID.fullmatch(cluster := headers.get("lethe-cluster", "")):
             self.addresses[node].cluster = cluster
-        self.addresses[node].is_degraded = "Lethe-Degraded" in headers
+        self.addresses[node].is_degraded = "lethe-degraded" in headers
         if self.addresses[node].is_degraded:
-            self.avoid_degraded(node, digits_in(headers, "Lethe-Node"))
-        if len(self.addresses) == 1 or status >= 500 or not (node_id := digits_in(headers, "Lethe-Node")):
+            self.avoid_degraded(node, digits_in(headers, "lethe-node"))
+        if len(self.addresses) == 1 or status >= 500 or not (node_id := digits_in(headers, "lethe-node")):
             return False
 
         address, now = self.addresses[node], time.monotonic()
@@ -105,8 +107,8 @@ class Leaders:
         if not self.identify(node, status, headers) or self.addresses[node].is_degraded:
             return
 
-        crc, leader = hash_of(path), digits_in(headers, "Lethe-Leader")
-        count = int(digits_in(headers, "Lethe-Slot-Count") or 0)
+        crc, leader = hash_of(path), digits_in(headers, "lethe-leader")
+        count = int(digits_in(headers, "lethe-slot-count") or 0)
         if crc is None or not leader or not 0 < count <= MAX_SLOTS:
             return
         slots = self.slots

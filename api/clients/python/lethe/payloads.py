@@ -16,6 +16,7 @@ Json = Any  # a decoded reply, or a part of one
 MAX_DEPTH = 100  # above the limit of the server; it ends a cycle
 MAX_DIGITS = 600  # int() and str() can refuse longer numbers
 NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
+DIGITS_AS_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
 SURROGATE = re.compile("[\ud800-\udfff]")
 
 
@@ -45,9 +46,17 @@ def parse_float(text: str) -> float | JsonNumber:
     return number if is_exact else JsonNumber(text)
 
 
+ENCODER = json.JSONEncoder(ensure_ascii=False)
+DECODER = json.JSONDecoder(parse_float=parse_float)
+LONG_NUMBER_DECODER = json.JSONDecoder(parse_float=parse_float, parse_int=parse_int)  # calls Python for each integer
+
+
 def from_json(text: str | bytes) -> Json:
     """Raises ValueError if the text is not JSON."""
-    return json.loads(text, parse_int=parse_int, parse_float=parse_float)
+    if isinstance(text, str):
+        return LONG_NUMBER_DECODER.decode(text)
+    may_have_long_number = b"0" * MAX_DIGITS in text.translate(DIGITS_AS_ZEROS)
+    return (LONG_NUMBER_DECODER if may_have_long_number else DECODER).decode(text.decode())
 
 
 def to_json(value: object, depth: int = 0) -> str:
@@ -56,14 +65,14 @@ def to_json(value: object, depth: int = 0) -> str:
         refuse("a payload must not contain itself, or be nested this deeply")
     if isinstance(value, JsonNumber):
         return str(value)
-    if isinstance(value, str) and SURROGATE.search(value):
+    if isinstance(value, str) and not value.isascii() and SURROGATE.search(value):
         refuse("a text must not have half of a character (a lone surrogate), such as an emoji that was cut in two")
     if isinstance(value, float) and not math.isfinite(value):
         refuse("a number must be finite: JSON has no NaN and no infinity")
     if isinstance(value, int) and value.bit_length() > 2000:
         return str(decimal.Decimal(value))  # str(value) has a limit
     if value is None or isinstance(value, (str, int, float)):
-        return json.dumps(value, ensure_ascii=False)
+        return ENCODER.encode(value)
     if isinstance(value, (list, tuple)):
         return "[" + ",".join(to_json(item, depth + 1) for item in value) + "]"
     if not isinstance(value, Mapping):

@@ -20,6 +20,7 @@ T = TypeVar("T")
 FIRST_PAGE = 16  # each page is twice as long as the one before, so a caller that stops early has read little
 MAX_PAGE = 1000
 SMALL_LIMIT = 100  # is read in one request
+MAX_KEPT_PAGES = 8  # by Newest; a page has up to about 1 MiB
 EXPORT_BYTES = 4 << 20  # of one request
 
 
@@ -55,6 +56,10 @@ class BaseStream(Generic[T]):
         """Ends the iteration at once, also while it waits. Any thread or task can call it."""
         self._stop.set()
 
+    def _is_ready(self) -> bool:
+        """The usual case of `_has_item`, without the cost of a coroutine."""
+        return bool(self._items) and not self._stop.is_set()
+
     async def _has_item(self) -> bool:
         try:
             self._stop.check()
@@ -77,7 +82,7 @@ class Stream(BaseStream[T]):
         return self
 
     def __next__(self) -> T:
-        if not finish(self._has_item()):
+        if not (self._is_ready() or finish(self._has_item())):
             raise StopIteration
         return self._items.popleft()
 
@@ -95,7 +100,7 @@ class AsyncStream(BaseStream[T]):
         return self
 
     async def __anext__(self) -> T:
-        if not await self._has_item():
+        if not (self._is_ready() or await self._has_item()):
             raise StopAsyncIteration
         return self._items.popleft()
 
@@ -128,7 +133,7 @@ class Pages(Source[T]):
         self.convert = convert
         self.left = None if limit is None else whole("limit", limit)
         self.filters = filters or {}
-        self.place = start or {}
+        self.start = self.place = start or {}
         self.size = limit if limit and limit <= SMALL_LIMIT else FIRST_PAGE
         self.has_more = True
         self.damaged: list[Json] = []
@@ -184,6 +189,41 @@ class Reversed(Source[T]):
         self.error = self.pages.error
         self.is_done = True
         return self.items[::-1]
+
+
+class Newest(Source[Message]):
+    """Returns the messages of descending pages, oldest first. If they are too many to keep, it reads them twice:
+    backwards to find the oldest one, and then forwards."""
+
+    def __init__(self, backwards: Pages[Message]) -> None:
+        self.backwards = backwards
+        self.forwards: Pages[Message] | None = None
+        self.page_count = 0
+        self.kept: list[Message] = []
+        self.oldest_seq = self.newest_seq = 0
+
+    async def read(self, stop: Stop) -> list[Message]:
+        backwards = self.backwards
+        while not backwards.is_done:
+            if messages := await backwards.read(stop):
+                self.newest_seq = self.newest_seq or messages[0]["message_seq"]
+                self.oldest_seq = messages[-1]["message_seq"]
+                self.page_count += 1
+                self.kept = self.kept + messages if self.page_count <= MAX_KEPT_PAGES else []
+        self.position = backwards.position  # it is older than all messages of both directions
+
+        if self.page_count <= MAX_KEPT_PAGES:
+            self.is_done, self.error = True, backwards.error
+            return self.kept[::-1]
+
+        if self.forwards is None:
+            bounds = {"after_seq": self.oldest_seq - 1, "before_seq": self.newest_seq + 1, "order": "asc"}
+            start = {**backwards.start, **bounds}
+            self.forwards = Pages(backwards.net, backwards.path, "messages", message_of, None, start=start)
+        messages = await self.forwards.read(stop)
+        if self.forwards.is_done:
+            self.is_done, self.error = True, self.forwards.error or backwards.error
+        return messages
 
 
 class Export(Source[ExportedMessage]):

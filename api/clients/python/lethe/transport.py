@@ -12,8 +12,10 @@ from collections.abc import Callable, Mapping, Sequence
 
 import httpx
 
-from .connections import Exchange, HttpClient, Pool
+from .connections import Pool
 from .errors import Invalid, LetheError, OutcomeUnknown, Problem, Unavailable, error_of, problem_of, require
+from .exchanges import Exchange
+from .httpx_clients import HttpClient
 from .leaders import CHANNEL_PATH, Answer, Inquiry, Leaders, Watch, digits_in
 from .parameters import given, query_text, seconds
 from .payloads import Json, from_json, to_json
@@ -24,6 +26,9 @@ SCAN_TIME = 60  # seconds for which a node may be silent while it reads many cha
 QUESTION_TIME = 2  # seconds for which a node may be silent when it is asked for its id and a leader
 FIRST_PAUSE = 0.05
 MAX_PAUSE = 2
+# No node accepts more. It may close the connection while such a request is written, and then its refusal is lost.
+MAX_BODY_BYTES = 8 << 20
+MAX_HEAD_BYTES = 24 << 10  # the path, the query and the headers
 MAYBE_APPLIED = (408, 500, 502, 504)
 NOT_APPLIED = (429, 503, 507)
 MALFORMED = (400, 413, 415)  # each attempt of a request gets the same one of these
@@ -46,9 +51,9 @@ def strange_reply() -> Failed:
     return Failed(problem_of("no_reply", "the reply is incomplete, or not from Lethe"), is_unknown=True)
 
 
-def decode(data: bytes | bytearray, expect: str | None = None) -> Json:
+def decode(data: bytes, expect: str | None = None) -> Json:
     try:
-        value = from_json(bytes(data))
+        value = from_json(data)
     except ValueError:
         raise strange_reply() from None
     if expect and not (isinstance(value, dict) and expect in value):
@@ -94,7 +99,7 @@ class Request:
 class Reply:
     value: Json
     body: bytes
-    headers: httpx.Headers
+    headers: Mapping[str, str]  # by their names in lower case
 
 
 @dataclasses.dataclass
@@ -168,6 +173,7 @@ def urls_of(servers: str | Sequence[str]) -> list[str]:
 def tls_context(urls: list[str], verify: ssl.SSLContext | bool) -> ssl.SSLContext:
     """All connections share one context, because it takes long to load the certificates."""
     if isinstance(verify, ssl.SSLContext):
+        verify.set_alpn_protocols(["http/1.1"])  # another library may have offered HTTP/2 with it
         return verify
     if any(url.startswith("https:") for url in urls):
         return httpx.create_ssl_context(verify=verify)
@@ -187,7 +193,7 @@ class Transport:
     ) -> None:
         require(not token or re.fullmatch(r"[!-~]+", token), "'token' must be ASCII without white space")
         self.servers = urls_of(servers)
-        self.headers = {"Authorization": f"Bearer {token}"} if token else {}
+        self.headers = {"authorization": f"Bearer {token}"} if token else {}
         self.timeout = seconds("timeout", timeout, 0.001)
         self.retry_for = seconds("retry_for", retry_for)
         self.node = chance.randrange(len(self.servers))  # the home node: where a call begins without a hint
@@ -243,15 +249,14 @@ class Transport:
         def take(node: int, exchange: Exchange, pending: Pending) -> None:
             if pending.cancelled() or pending.result():  # a failure shows as the lack of an answer
                 return
-            status, headers = exchange.response.status_code, exchange.response.headers
+            status, headers = exchange.status, exchange.reply_headers
             works = self.leaders.identify(node, status, headers)
             if works and inquiry and self.leaders.may_judge(node, inquiry.node):
-                inquiry.take(node, Answer(digits_in(headers, "Lethe-Leader"), asked_at))
+                inquiry.take(node, Answer(digits_in(headers, "lethe-leader"), asked_at))
 
         for node in nodes:
-            server = self.servers[node]
-            arguments = self.arguments_of(Request("OPTIONS", channel[0]), server, None) | {"timeout": QUESTION_TIME}
-            exchange = Exchange(server, arguments, None)
+            exchange = self.exchange_of(Request("OPTIONS", channel[0]), self.servers[node], None)
+            exchange.connect_timeout = exchange.write_timeout = exchange.read_timeout = QUESTION_TIME
             (await self.pool.start(exchange)).add_done_callback(functools.partial(take, node, exchange))
 
     async def look(self, watch: Watch) -> bool:
@@ -268,11 +273,11 @@ class Transport:
     ) -> Reply:
         server = self.servers[node]
         lines = Lines(request.is_last_line) if request.is_last_line else None
-        if (
-            watch and node != attempts.node
-        ):  # the address of a leader may have passed to another cluster, which then refuses
-            request = dataclasses.replace(request, headers={**request.headers, "Lethe-Cluster": watch.cluster})
-        exchange = Exchange(server, self.arguments_of(request, server, content), lines)
+        exchange = self.exchange_of(request, server, content)
+        exchange.reader = lines
+        if watch and node != attempts.node:
+            # The address of a leader may have passed to another cluster, which then refuses.
+            exchange.headers["lethe-cluster"] = watch.cluster
         try:
             await self.pool.run(exchange, attempts.stop, functools.partial(self.look, watch) if watch else None)
         except (httpx.InvalidURL, httpx.LocalProtocolError, UnicodeError):
@@ -280,43 +285,51 @@ class Transport:
         except (httpx.RequestError, ssl.SSLError) as error:
             was_sent = not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout))
             raise Failed(problem_of("no_reply", f"{server}: {error!r}"), was_sent) from None
-        response, body = exchange.response, bytes(exchange.body)
-        logger.debug("%s at %s: status %d", request.method, server, response.status_code)
-        self.leaders.learn(node, request.path, response.status_code, response.headers)
-        if not response.is_success:
-            raise failure_of(response, body, attempts)
+        body, headers = b"".join(exchange.parts), exchange.reply_headers
+        logger.debug("%s at %s: status %d", request.method, server, exchange.status)
+        self.leaders.learn(node, request.path, exchange.status, headers)
+        if not exchange.is_success:
+            raise failure_of(exchange.status, headers, body, attempts)
         if lines is None:
-            return Reply(value_of(request, response, body), body, response.headers)
+            return Reply(value_of(request, headers, body), body, headers)
         if not lines.is_complete:
             raise strange_reply()
-        return Reply(lines.items, body, response.headers)
+        return Reply(lines.items, body, headers)
 
-    def arguments_of(self, request: Request, server: str, content: bytes | None) -> dict[str, object]:
-        headers = httpx.Headers(self.headers)
+    def exchange_of(self, request: Request, server: str, content: bytes | None) -> Exchange:
+        headers = self.headers.copy()
         if content:
-            headers["Content-Type"] = "application/json"
+            headers["content-type"] = "application/json"
         if request.is_last_line:
-            headers["Accept"] = "application/x-ndjson"
-        headers.update(request.headers)
+            headers["accept"] = "application/x-ndjson"
+        for name, value in request.headers.items():
+            headers[name.lower()] = value
+
         query = given(request.query)
         if request.wait > 0:
             query["wait"] = f"{math.ceil(request.wait * 1000)}ms"
-        url = server + request.path
+        target = request.path
         if query:
-            url += ("&" if "?" in request.path else "?") + query_text(query)
-        return {
-            "method": request.method,
-            "url": url,
-            "headers": headers,
-            "content": content,
-            "timeout": httpx.Timeout(self.timeout, read=self.timeout + max(request.wait, 0) + request.silence),
-            "follow_redirects": False,  # a redirect would turn a POST into a GET, which succeeds without writing
-        }
+            target += ("&" if "?" in target else "?") + query_text(query)
+
+        check_size(len(target) + sum(map(len, [*headers, *headers.values()])), len(content or b""))
+        read_timeout = self.timeout + max(request.wait, 0) + request.silence
+        return Exchange(server, request.method, target, headers, content, self.timeout, self.timeout, read_timeout)
 
 
-def value_of(request: Request, response: httpx.Response, body: bytes) -> Json:
+def check_size(head_bytes: int, body_bytes: int) -> None:
+    """Raises the refusal that a node would send."""
+    if head_bytes > MAX_HEAD_BYTES:
+        detail = f"the path, the query and the headers have {head_bytes} bytes, but no node accepts that many"
+        raise Invalid(problem_of("headers_too_large", detail, 431))
+    if body_bytes > MAX_BODY_BYTES:
+        detail = f"the body has {body_bytes} bytes, but no node accepts more than {MAX_BODY_BYTES}"
+        raise Invalid(problem_of("too_large", detail, 413))
+
+
+def value_of(request: Request, headers: Mapping[str, str], body: bytes) -> Json:
     """Returns decoded JSON, or the text or the bytes of a reply of another type."""
-    kind = response.headers.get("Content-Type", "")
+    kind = headers.get("content-type", "")
     if request.expect or (body and kind.startswith("application/json")):
         return decode(body, request.expect)
     if kind.startswith("text/html"):
@@ -324,9 +337,9 @@ def value_of(request: Request, response: httpx.Response, body: bytes) -> Json:
     return body.decode(errors="replace") if kind.startswith("text/") or "json" in kind else body
 
 
-def problem_in(response: httpx.Response, body: bytes) -> Problem | None:
+def problem_in(headers: Mapping[str, str], body: bytes) -> Problem | None:
     """Returns the error of a node, or None if the reply comes from a proxy."""
-    if not response.headers.get("Content-Type", "").startswith("application/problem+json"):
+    if not headers.get("content-type", "").startswith("application/problem+json"):
         return None
     try:
         problem = from_json(body)
@@ -336,9 +349,8 @@ def problem_in(response: httpx.Response, body: bytes) -> Problem | None:
     return problem if is_ours else None
 
 
-def failure_of(response: httpx.Response, body: bytes, attempts: Attempts) -> Failed | LetheError:
-    status = response.status_code
-    if problem := problem_in(response, body):
+def failure_of(status: int, headers: Mapping[str, str], body: bytes, attempts: Attempts) -> Failed | LetheError:
+    if problem := problem_in(headers, body):
         is_unknown = status in MAYBE_APPLIED
     else:  # a proxy can fail after it has forwarded the request, with any status from 500 on
         problem = problem_of("http_error", f"HTTP status {status}", status)
@@ -347,5 +359,5 @@ def failure_of(response: httpx.Response, body: bytes, attempts: Attempts) -> Fai
         return attempts.refused(problem)
     if status == 507:  # a full disk is not worth waiting for
         return Failed(problem, is_unknown, math.inf)
-    retry_after = response.headers.get("Retry-After", "")
+    retry_after = headers.get("retry-after", "")
     return Failed(problem, is_unknown, float(retry_after) if retry_after.isdecimal() else 0)

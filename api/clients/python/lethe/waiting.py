@@ -27,7 +27,7 @@ class Stop:
     """Ends waits, from any thread. It also counts as set when its parent is."""
 
     def __init__(self, parent: "Stop | None" = None) -> None:
-        self.chain: list[Stop] = [self, *parent.chain] if parent else [self]
+        self.parent = parent
         self.was_set = False
         self.callbacks: set[Callable[[], None]] = set()
 
@@ -36,8 +36,15 @@ class Stop:
         for callback in self.callbacks.copy():
             callback()
 
+    @property
+    def chain(self) -> "list[Stop]":
+        return [self, *self.parent.chain] if self.parent else [self]
+
+    def is_set(self) -> bool:
+        return self.was_set or (self.parent is not None and self.parent.is_set())
+
     def check(self) -> None:
-        if any(stop.was_set for stop in self.chain):
+        if self.is_set():
             raise Stopped
 
     @contextlib.contextmanager

@@ -86,7 +86,7 @@ import type {
   Stream,
   TailEvent,
 } from "./shapes.js";
-import { Export, ListedMessages, Pages, Reversed, streamOf } from "./streams.js";
+import { Export, ListedMessages, Newest, Pages, streamOf } from "./streams.js";
 import { Sync, Watch } from "./sync.js";
 import { Tail } from "./tail.js";
 import { type Call, SCAN_TIME, Transport } from "./transport.js";
@@ -211,7 +211,7 @@ export class Client {
     const order = fromTheEnd ? "desc" : "asc";
     const start = { after_seq: afterSeq, before_seq: beforeSeq, ...periodMembers(options), order };
     const pages = new Pages<Message>(this.net(), { path, member: "messages", convert: messageOf, limit, start });
-    return streamOf(fromTheEnd && !newestFirst ? new Reversed(pages) : pages, signal);
+    return streamOf(fromTheEnd && !newestFirst ? new Newest(pages) : pages, signal);
   }
 
   /** Returns the state of a channel, with its `etag`. A channel that was never used is empty. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // JSON and payloads. A value comes back as it was sent, or it is refused.
-import { demand } from "./errors.js";
+import { Invalid, demand, problemOf } from "./errors.js";
 
 /** A decoded reply, or a part of one. */
 export type Json = any;
@@ -8,6 +8,10 @@ export type Json = any;
 const MAX_DEPTH = 100; // above the limit of the server; it ends a cycle
 const MAX_DIGITS = 600; // BigInt is slow for longer numbers
 const NUMBER = /^(-?)(0|[1-9]\d*)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
+/** Finds each number that has an exponent, or more digits than a double always holds. It can also match in a string. */
+const MAY_BE_ROUNDED = /(?:^|[:,[])\s*-?\d(?:[\d.]{15}|[\d.]*[eE])/;
+/** No node accepts a larger body. It may close the connection while one is written, and then its refusal is lost. */
+const MAX_BODY_BYTES = 8 << 20;
 const MARK = "\ud800"; // no string of a reply has a lone surrogate
 
 /** A JSON number that neither a number nor a bigint can hold, such as 1e999. It is sent with all its digits. */
@@ -35,7 +39,13 @@ export function kindOf(value: unknown): string {
 }
 
 export function hasLoneSurrogate(text: string): boolean {
-  return /[\ud800-\udfff]/.test(text.replace(/[\ud800-\udbff][\udc00-\udfff]/g, ""));
+  return /[\ud800-\udfff]/u.test(text); // with the flag u, a pair is one character outside this range
+}
+
+/** Throws the refusal that a node would send. size: the body has at least so many bytes. */
+function checkSize(size: number): void {
+  if (size <= MAX_BODY_BYTES) return;
+  throw new Invalid(problemOf("too_large", `no node accepts a body of more than ${MAX_BODY_BYTES} bytes`, 413));
 }
 
 /** Returns the same text for two numbers that have the same magnitude. */
@@ -63,6 +73,8 @@ function endOfString(text: string, start: number): number {
 
 /** Unlike JSON.parse, it rounds no number. Throws an error if the text is not JSON. */
 export function fromJson(text: string): Json {
+  if (!MAY_BE_ROUNDED.test(text)) return JSON.parse(text);
+
   const tokens = /"|-?\d[\d.eE+-]*/g;
   let marked = "";
   let copied = 0;
@@ -87,10 +99,31 @@ function numberText(value: number): string {
   return Math.abs(value) > Number.MAX_SAFE_INTEGER ? value.toExponential() : String(value); // not a bigint later
 }
 
-/** Unlike JSON.stringify, it refuses all that would come back changed. Its errors do not quote the value. */
+/** Stops as soon as the text is too large, which can be long before it exceeds the longest string. */
+function joined<T>(items: Iterable<T>, textOf: (item: T) => string): string {
+  let text = "";
+  for (const item of items) {
+    text += (text && ",") + textOf(item);
+    checkSize(text.length);
+  }
+  return text;
+}
+
+/** Returns the body of a request. */
+export function bodyOf(value: unknown): string {
+  const text = toJson(value);
+  if (3 * text.length > MAX_BODY_BYTES) checkSize(new TextEncoder().encode(text).length);
+  return text;
+}
+
+/**
+ * Unlike JSON.stringify, it refuses all that would come back changed, and all that is too large for a request.
+ * Its errors do not quote the value.
+ */
 export function toJson(value: unknown, depth = 0): string {
   demand(depth <= MAX_DEPTH, "a payload must not contain itself, or be nested this deeply", "bad_json");
   if (typeof value === "string") {
+    checkSize(value.length);
     const detail = "a text must not have half of a character (a lone surrogate), such as an emoji that was cut in two";
     demand(!hasLoneSurrogate(value), detail, "bad_json");
     return JSON.stringify(value);
@@ -98,15 +131,13 @@ export function toJson(value: unknown, depth = 0): string {
   if (typeof value === "number") return numberText(value);
   if (value === null || typeof value === "boolean" || typeof value === "bigint") return String(value);
   if (value instanceof JsonNumber) return value.text;
-  if (Array.isArray(value)) return `[${Array.from(value, (item) => toJson(item, depth + 1)).join(",")}]`;
+  if (Array.isArray(value)) return `[${joined(value, (item) => toJson(item, depth + 1))}]`;
   const kind = kindOf(value);
   demand(kind === "Object", `a payload must be a string, bytes or a JSON value, and JSON has no ${kind}`, "bad_json");
   const object = value as Record<string, unknown>;
   if (typeof object.toJSON === "function") return toJson(object.toJSON(), depth + 1);
-  const members = Object.entries(object)
-    .filter(([, item]) => item !== undefined)
-    .map(([key, item]) => `${toJson(key)}:${toJson(item, depth + 1)}`);
-  return `{${members.join(",")}}`;
+  const members = Object.entries(object).filter(([, item]) => item !== undefined);
+  return `{${joined(members, ([key, item]) => `${toJson(key)}:${toJson(item, depth + 1)}`)}}`;
 }
 
 /** Returns the value with a string in place of each bigint and JsonNumber; the same value if it has none. */
@@ -129,17 +160,19 @@ export function payloadMembers(payload: unknown): object {
   demand(payload !== undefined, "a message must have a 'payload'");
   const bytes = bytesOf(payload);
   if (!bytes) return { payload, payload_encoding: typeof payload === "string" ? "utf8" : "json" };
+  checkSize(bytes.length);
   const binary = Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
   return { payload: btoa(binary), payload_encoding: "base64" };
 }
 
 /** Turns a message of a reply or of a copy into a Message. */
 export function messageOf(item: Json): Json {
-  const { payload_json, ...message }: Json = { version: 1, ...item };
+  const message = Object.assign({ version: 1 }, item); // faster than a spread
   if (message.payload_encoding === "base64") {
     message.payload = Uint8Array.from(atob(message.payload), (character) => character.charCodeAt(0));
-  } else if (payload_json !== undefined) {
-    message.payload = fromJson(payload_json);
+  } else if (message.payload_json !== undefined) {
+    message.payload = fromJson(message.payload_json);
+    delete message.payload_json;
   }
   return message;
 }

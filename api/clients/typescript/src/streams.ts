@@ -8,13 +8,15 @@ import { type Members, nameOf, whole } from "./parameters.js";
 import { type Json, messageOf } from "./payloads.js";
 import type { ExportedMessage, Message, Stream } from "./shapes.js";
 import { SCAN_TIME, type Transport } from "./transport.js";
-import { checkSignal, inTurn, onAbort } from "./waiting.js";
+import { checkSignal, onAbort } from "./waiting.js";
 
 /** Each page is twice as long as the one before, so a caller that stops early has read little. */
 const FIRST_PAGE = 16;
 const MAX_PAGE = 1000;
 /** Is read in one request. */
 const SMALL_LIMIT = 100;
+/** By Newest. A page has up to about 1 MiB. */
+const MAX_KEPT_PAGES = 8;
 /** Of one request. */
 const EXPORT_SIZE = 4 << 20;
 
@@ -35,6 +37,8 @@ export function streamOf<T>(source: Source<T>, signal: AbortSignal | undefined):
   const control = new AbortController();
   let items: T[] = [];
   let taken = 0;
+  let running = 0; // calls of `next` that have not ended
+  let last: Promise<IteratorResult<T>>; // each of them waits for the one before
 
   async function next(): Promise<IteratorResult<T>> {
     const withdraw = onAbort(signal, () => control.abort());
@@ -45,8 +49,8 @@ export function streamOf<T>(source: Source<T>, signal: AbortSignal | undefined):
         source.error = undefined;
         if (error) throw error;
         if (source.isDone) break;
+        [items, taken] = [[], 0]; // the old items are not kept while the new ones are read
         items = await source.read(control.signal);
-        taken = 0;
       }
       if (taken < items.length) return { done: false, value: items[taken++] };
     } catch (error) {
@@ -54,6 +58,7 @@ export function streamOf<T>(source: Source<T>, signal: AbortSignal | undefined):
       if (!source.isEndless) checkSignal(signal);
     } finally {
       withdraw();
+      running--;
     }
     return { done: true, value: undefined };
   }
@@ -66,7 +71,12 @@ export function streamOf<T>(source: Source<T>, signal: AbortSignal | undefined):
       return source.unmatchedUsers ?? null;
     },
     close: () => control.abort(),
-    next: () => inTurn(source, "next", next),
+    next: () => {
+      const isReady = running === 0 && taken < items.length && !control.signal.aborted && !signal?.aborted;
+      if (isReady) return Promise.resolve({ done: false, value: items[taken++] });
+      last = running++ > 0 ? last.then(next, next) : next();
+      return last;
+    },
     return: async () => {
       control.abort();
       return { done: true, value: undefined };
@@ -98,7 +108,7 @@ export class Pages<T> implements Source<T> {
   private left: number;
   private size: number;
 
-  constructor(private readonly net: Transport, private readonly list: List<T>) {
+  constructor(readonly net: Transport, readonly list: List<T>) {
     this.place = list.start ?? {};
     this.left = list.limit === undefined ? Infinity : whole("limit", list.limit);
     this.size = this.left <= SMALL_LIMIT ? this.left : FIRST_PAGE;
@@ -159,6 +169,49 @@ export class Reversed<T> implements Source<T> {
     this.error = this.pages.error;
     this.isDone = true;
     return this.items.reverse();
+  }
+}
+
+/**
+ * Returns the messages of descending pages, oldest first. If they are too many to keep, it reads them twice: backwards
+ * to find the oldest one, and then forwards.
+ */
+export class Newest implements Source<Message> {
+  isDone = false;
+  position: string | null = null;
+  error?: unknown;
+  private forwards?: Pages<Message>;
+  private pageCount = 0;
+  private kept: Message[] = [];
+  private oldestSeq = 0;
+  private newestSeq = 0;
+
+  constructor(private readonly backwards: Pages<Message>) {}
+
+  async read(signal: AbortSignal | undefined): Promise<Message[]> {
+    const { backwards } = this;
+    while (!backwards.isDone) {
+      const messages = await backwards.read(signal);
+      if (messages.length === 0) continue;
+      this.newestSeq ||= messages[0].message_seq;
+      this.oldestSeq = messages[messages.length - 1].message_seq;
+      this.kept = ++this.pageCount <= MAX_KEPT_PAGES ? this.kept.concat(messages) : [];
+    }
+    this.position = backwards.position; // it is older than all messages of both directions
+
+    if (this.pageCount <= MAX_KEPT_PAGES) {
+      this.isDone = true;
+      this.error = backwards.error;
+      return this.kept.reverse();
+    }
+
+    const bounds = { after_seq: this.oldestSeq - 1, before_seq: this.newestSeq + 1, order: "asc" };
+    const start = { ...backwards.list.start, ...bounds };
+    this.forwards ??= new Pages(backwards.net, { ...backwards.list, limit: undefined, start });
+    const messages = await this.forwards.read(signal);
+    this.isDone = this.forwards.isDone;
+    if (this.isDone) this.error = this.forwards.error ?? backwards.error;
+    return messages;
   }
 }
 

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sends requests to the nodes of a cluster, and repeats them at the next node after a failure.
-import { LetheError, OutcomeUnknown, Unavailable, demand, errorOf, problemOf } from "./errors.js";
+import { Invalid, LetheError, OutcomeUnknown, Unavailable, demand, errorOf, problemOf } from "./errors.js";
 import { CHANNEL_PATH, type Inquiry, Leaders, TICK, Watch, digitsIn } from "./leaders.js";
 import type { ClientOptions } from "./options.js";
 import { type Members, milliseconds, only } from "./parameters.js";
-import { type Json, fromJson, hasLoneSurrogate, toJson } from "./payloads.js";
+import { type Json, bodyOf, fromJson, hasLoneSurrogate } from "./payloads.js";
 import type { Problem } from "./shapes.js";
-import { abortable, checkSignal, now, onAbort, sleep } from "./waiting.js";
+import { checkSignal, now, onAbort, sleep } from "./waiting.js";
 
 /** How long a node is asked to hold one request. */
 export const MAX_WAIT = 20_000;
@@ -18,8 +18,12 @@ const MALFORMED = [400, 413, 415]; // each attempt of a request gets the same on
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "ENETUNREACH", "EHOSTUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
 /** How long a node may be silent when it is asked for its id and a leader. */
 const QUESTION_TIME = 2000;
+/** Of the path, the query and the headers. No node accepts more, and its refusal can get lost. */
+const MAX_HEAD_BYTES = 24 << 10;
 const FIRST_PAUSE = 50;
 const MAX_PAUSE = 2000;
+
+type IsLastLine = (line: Json, size: number) => boolean;
 
 export interface Call {
   method: string;
@@ -35,7 +39,7 @@ export interface Call {
   /** How long the node may be silent, in addition to `wait` and the timeout. */
   silence?: number;
   /** The reply is lines of JSON, read up to the first one that this accepts. `size` counts the text so far. */
-  isLastLine?: (line: Json, size: number) => boolean;
+  isLastLine?: IsLastLine;
 }
 
 export interface Reply {
@@ -77,8 +81,9 @@ function decode(text: string, expect?: string): Json {
 
 /** Returns decoded JSON, or the text of a reply of another type. */
 function valueOf(call: Call, response: Response, text: string): Json {
+  if (call.expect) return decode(text, call.expect);
   const kind = response.headers.get("Content-Type") ?? "";
-  if (call.expect || (text && kind.startsWith("application/json"))) return decode(text, call.expect);
+  if (text && kind.startsWith("application/json")) return decode(text);
   if (kind.startsWith("text/html")) throw strangeReply();
   return text;
 }
@@ -108,43 +113,104 @@ function failureOf({ status, headers }: Response, text: string): LetheError | Fa
 /** For the failure of a request that was given up. */
 function ignore(): void {}
 
-/** Yields the text of a reply as it arrives. The `fetch` of React Native has no `body`, and gives it all at the end. */
-async function* partsOf(response: Response, signal: AbortSignal): AsyncGenerator<string> {
-  if (!response.body?.getReader) {
-    yield await abortable(response.text(), signal);
-    return;
+/**
+ * One request. It does not rely on `fetch` for an abort. That of Node.js 18 in Debian 12 ignores its signal after a
+ * garbage collection, so no timeout would end a request to a node that hangs.
+ */
+class Exchange {
+  readonly control = new AbortController();
+  private timer?: ReturnType<typeof setTimeout>;
+  private reader?: ReadableStreamDefaultReader<Uint8Array>;
+  private reject?: (reason: unknown) => void;
+
+  /** timeout: how long the node may be silent. */
+  constructor(private readonly timeout: number) {}
+
+  /** Settles as `work` does. Rejects at once after `abort` or the timeout. */
+  async run<T>(work: () => Promise<T>): Promise<T> {
+    try {
+      return await new Promise((resolve, reject) => {
+        this.reject = reject;
+        this.restartTimer();
+        work().then(resolve, reject);
+      });
+    } finally {
+      clearTimeout(this.timer);
+    }
   }
-  const reader = response.body.getReader();
-  const decoder = new TextDecoder();
-  const read = () => abortable(reader.read(), signal);
-  try {
-    for (let part = await read(); !part.done; part = await read()) yield decoder.decode(part.value, { stream: true });
-  } finally {
-    reader.cancel().catch(ignore); // frees the connection
+
+  /** Also frees the connection. */
+  abort(): void {
+    this.control.abort();
+    this.reject?.(this.control.signal.reason);
+    this.reader?.cancel().catch(ignore);
+  }
+
+  /**
+   * Passes the text of a reply to `take` as it arrives, until that returns true.
+   * The `fetch` of React Native has no `body`, and gives it all at the end.
+   */
+  async read(response: Response, take: (part: string) => boolean): Promise<void> {
+    this.reader = response.body?.getReader?.();
+    if (this.control.signal.aborted) return this.abort();
+    if (!this.reader) return void take(await response.text());
+
+    const decoder = new TextDecoder("utf-8", { ignoreBOM: true }); // or a part could lose its first character
+    for (let part = await this.reader.read(); !part.done; part = await this.reader.read()) {
+      if (this.control.signal.aborted) return;
+      this.restartTimer();
+      // Node.js is several times faster without `stream`. A part that ends in ASCII leaves no half of a character.
+      if (take(decoder.decode(part.value, { stream: !(part.value[part.value.length - 1] < 0x80) }))) return;
+    }
+  }
+
+  private restartTimer(): void {
+    clearTimeout(this.timer);
+    this.timer = setTimeout(() => this.abort(), this.timeout);
   }
 }
 
-async function readReply(call: Call, response: Response, signal: AbortSignal, onPart: () => void): Promise<Reply> {
-  const isLastLine = response.ok ? call.isLastLine : undefined;
-  const items = [];
+async function readLines(exchange: Exchange, response: Response, isLast: IsLastLine): Promise<Json[]> {
+  const items: Json[] = [];
   let size = 0;
-  let text = "";
-  for await (const part of partsOf(response, signal)) {
-    onPart();
-    text += part;
-    if (!isLastLine) continue;
-    const lines = text.split("\n");
-    text = lines.pop()!;
+  let rest = "";
+  let isComplete = false;
+  await exchange.read(response, (part) => {
+    const lines = part.split("\n");
+    lines[0] = rest + lines[0];
+    rest = lines.pop()!;
     for (const line of lines.filter(Boolean)) {
       const item = decode(line);
       items.push(item);
       size += line.length;
-      if (isLastLine(item, size)) return { value: items, text: "", headers: response.headers };
+      isComplete = isLast(item, size);
+      if (isComplete) break;
     }
-  }
-  if (!response.ok) throw failureOf(response, text);
-  if (isLastLine) throw strangeReply();
-  return { value: valueOf(call, response, text), text, headers: response.headers };
+    return isComplete;
+  });
+  if (!isComplete) throw strangeReply();
+  return items;
+}
+
+async function readReply(call: Call, exchange: Exchange, response: Response): Promise<Reply> {
+  const { headers, ok } = response;
+  if (ok && call.isLastLine) return { value: await readLines(exchange, response, call.isLastLine), text: "", headers };
+
+  let text = "";
+  await exchange.read(response, (part) => {
+    text += part;
+    return false;
+  });
+  if (!ok) throw failureOf(response, text);
+  return { value: valueOf(call, response, text), text, headers };
+}
+
+/** Throws the refusal that a node would send. */
+function checkHead(target: string, headers: Record<string, string>): void {
+  const size = Object.entries(headers).reduce((sum, [name, value]) => sum + name.length + value.length, target.length);
+  if (size <= MAX_HEAD_BYTES) return;
+  const detail = `the path, the query and the headers have ${size} bytes, but no node accepts that many`;
+  throw new Invalid(problemOf("headers_too_large", detail, 431));
 }
 
 function targetOf({ path, query, wait = 0 }: Call): string {
@@ -268,7 +334,7 @@ export class Transport {
   }
 
   async call(call: Call, attempts = new Attempts(this, call.signal)): Promise<Reply> {
-    const body = call.body === undefined ? undefined : toJson(call.body);
+    const body = call.body === undefined ? undefined : bodyOf(call.body);
     for (let [node, watch] = this.firstNode(call, attempts); ; [node, watch] = [attempts.node, undefined]) {
       attempts.checkSignal();
       const begun = now();
@@ -304,28 +370,23 @@ export class Transport {
   /** Asks the node who it is, and who leads the channel in the path. No call waits for the answer. */
   private async ask(node: number, path: string, inquiry?: Inquiry): Promise<void> {
     const askedAt = inquiry?.askedAt ?? now();
-    const control = new AbortController();
-    const timer = setTimeout(() => control.abort(), QUESTION_TIME);
+    const exchange = new Exchange(QUESTION_TIME);
     const call = { method: "OPTIONS", path: CHANNEL_PATH.exec(path)![0], signal: undefined };
-    try {
-      const init = this.initOf(call, undefined, control.signal);
-      const response = await this.send(this.servers[node] + call.path, init, control.signal);
+    const question = async () => {
+      const response = await this.send(node, call, undefined, exchange);
       const leader = digitsIn(response.headers, "Lethe-Leader");
-      const works = this.leaders.identify(node, response);
+      const works = !exchange.control.signal.aborted && this.leaders.identify(node, response);
       if (works && inquiry && this.leaders.mayJudge(node, inquiry.node)) inquiry.take(node, { leader, askedAt });
-      await abortable(response.text(), control.signal); // frees the connection
-    } catch {
-      // A failure shows as the lack of an answer.
-    } finally {
-      clearTimeout(timer);
-    }
+      await exchange.read(response, () => false); // frees the connection
+    };
+    await exchange.run(question).catch(ignore); // a failure shows as the lack of an answer
   }
 
   /** Aborts an attempt at a node that is frozen or cut off. */
-  private look(watch: Watch, control: AbortController): void {
+  private look(watch: Watch, exchange: Exchange): void {
     const inquiry = watch.inquiry();
     if (!inquiry) return;
-    if (watch.isReplaced(inquiry)) control.abort();
+    if (watch.isReplaced(inquiry)) exchange.abort();
     else for (const node of watch.nodesToAsk(inquiry)) void this.ask(node, watch.path, inquiry);
   }
 
@@ -333,54 +394,41 @@ export class Transport {
   async attempt(node: number, call: Call, body: string | undefined, watch?: Watch): Promise<Reply> {
     // The address of a leader may have passed to another cluster, which then refuses.
     if (watch?.followsHint) call = { ...call, headers: { ...call.headers, "Lethe-Cluster": watch.cluster } };
-    const url = this.servers[node] + targetOf(call);
-    const control = new AbortController();
-    const init = this.initOf(call, body, control.signal);
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    const restartTimer = () => {
-      clearTimeout(timer);
-      timer = setTimeout(() => control.abort(), this.timeout + Math.max(call.wait ?? 0, 0) + (call.silence ?? 0));
-    };
-    const withdraw = onAbort(call.signal, () => control.abort());
-    const watching = watch && setInterval(() => this.look(watch, control), TICK);
+    const exchange = new Exchange(this.timeout + Math.max(call.wait ?? 0, 0) + (call.silence ?? 0));
+    const { signal } = exchange.control;
+    checkSignal(call.signal);
+    const withdraw = onAbort(call.signal, () => exchange.abort());
+    const watching = watch && setInterval(() => this.look(watch, exchange), TICK);
     let isRead = false;
     try {
-      restartTimer();
-      const response = await this.send(url, init, control.signal);
-      this.leaders.learn(node, call.path, response);
-      const reply = await readReply(call, response, control.signal, restartTimer);
+      const reply = await exchange.run(async () => {
+        const response = await this.send(node, call, body, exchange);
+        if (!signal.aborted) this.leaders.learn(node, call.path, response);
+        return await readReply(call, exchange, response);
+      });
       isRead = !call.isLastLine;
       return reply;
     } catch (error: any) {
       if (error instanceof Failed || error instanceof LetheError) throw error;
-      const cause = control.signal.aborted ? "timeout" : error?.cause?.code ?? error?.message;
+      const cause = signal.aborted ? "timeout" : error?.cause?.code ?? error?.message;
       throw new Failed(problemOf("no_reply", `${this.servers[node]}: ${cause}`), !NOT_SENT.includes(cause));
     } finally {
-      clearTimeout(timer);
       clearInterval(watching);
       withdraw();
-      if (!isRead) control.abort();
+      if (!isRead) exchange.abort();
     }
   }
 
-  /**
-   * Calls `fetch`, but does not rely on it for an abort. That of Node.js 18 in Debian 12 ignores its signal after a
-   * garbage collection, so no timeout would end a request to a node that hangs.
-   */
-  private async send(url: string, init: RequestInit, signal: AbortSignal): Promise<Response> {
+  private send(node: number, call: Call, body: string | undefined, exchange: Exchange): Promise<Response> {
+    const target = targetOf(call);
+    const headers = this.headersOf(call);
+    checkHead(target, headers);
+
+    const { signal } = exchange.control;
     const send = this.ownFetch ?? fetch; // a browser refuses `fetch` as the method of another object
-    const pending = Promise.resolve(send(url, init));
-    try {
-      return await abortable(pending, signal);
-    } catch (error) {
-      pending.then((late) => late.body?.cancel()).catch(ignore); // frees the connection
-      throw error;
-    }
-  }
-
-  private initOf(call: Call, body: string | undefined, signal: AbortSignal): RequestInit {
     // A redirect would turn a POST into a GET, which succeeds without writing.
-    return { method: call.method, headers: this.headersOf(call), body, signal, redirect: "manual", ...cacheOption() };
+    const init: RequestInit = { method: call.method, headers, body, signal, redirect: "manual", ...cacheOption() };
+    return send(this.servers[node] + target, init);
   }
 
   private headersOf(call: Call): Record<string, string> {

@@ -108,7 +108,7 @@ export async function sendMany(
       toJson(body);
       bodies.push(body);
     } catch (error) {
-      if (!(error instanceof Invalid)) throw error;
+      if (!(error instanceof Invalid) || error.code === "too_large") throw error; // for the whole request
       refusals.set(at, { ...error.problem, status: 400 });
     }
   }
