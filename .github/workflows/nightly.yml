@@ -42,7 +42,7 @@ jobs:
           - { command: make docker-check LETHE_NO_SKIP=1, groups: test test-all docker go }
           # All files of a release.
           - { command: make release, groups: test }
-          - { command: make bench-check, groups: bench }
+          - { command: make bench-check, groups: bench go }
           - { command: make coverage }
           - { command: make tidy clang-check }
     runs-on: ubuntu-24.04

@@ -11,7 +11,7 @@ forwarded-check: all ## run the tests of api-check through a node that has no re
 generated-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl ## generate Go clients from api/openapi.yaml, and use them; skipped without Go
 	$(Q)$(RUN_SUITE).system.clients.generated
 
-clients-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl $(if $(filter 1,$(FULL)),client-packages) ## test the Python and the TypeScript client with three nodes (T=name PLACES=fork,node FULL=1)
+clients-check: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl $(if $(filter 1,$(FULL)),client-packages) ## test the clients for Python, TypeScript and Go with three nodes (T=name PLACES=fork,node FULL=1)
 	$(Q)FULL=$(FULL) PLACES=$(PLACES) $(RUN_SUITE).system.clients.run $(T)
 
 .PHONY: requirements-check

@@ -41,7 +41,7 @@ test: ## five minutes: install what is missing, build, and test units, scenarios
 	$(Q)scripts/install-deps build test
 	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs" \
 	    --then api-check \
-	    -- requirements-check "clients-check PLACES=fork,loops,cancels,node" \
+	    -- requirements-check "clients-check PLACES=fork,loops,cancels,node,go" \
 	    -- "build: -j$(JOBS) unit-programs" "unit ROUNDS=0.2" scenario
 
 # The first five groups mostly wait, and the others use the processors that are idle meanwhile. Each build folder with a

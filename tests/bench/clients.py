@@ -19,12 +19,14 @@ import contextlib
 import os
 import pathlib
 import re
+import shutil
 import statistics
 import subprocess
 import sys
 import tempfile
 
 from tests import lib
+from tests.lib.go import go_in
 
 from .nodes import Nodes, machine, own_cpu_s
 
@@ -44,10 +46,18 @@ def typescript(checkout, scratch):
     return ["node", os.path.join(CALLERS, "caller.mjs"), os.path.join(scratch, "index.js")]
 
 
+def go(checkout, scratch):
+    source = shutil.copytree(os.path.join(CALLERS, "go"), os.path.join(scratch, "source"))
+    go_in(source, "mod", "edit", f"-replace=lethe={checkout}/api/clients/go")
+    go_in(source, "build", "-o", os.path.join(scratch, "caller"))
+    return [os.path.join(scratch, "caller")]
+
+
 # By the folder in api/clients: a function that builds the caller and returns its command, and the ways besides `bare`.
 LANGUAGES = {
     "python": (python, ["Client", "AsyncClient"]),
     "typescript": (typescript, ["Client"]),
+    "go": (go, ["Client"]),
 }
 
 

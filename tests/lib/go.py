@@ -11,6 +11,13 @@ GO = shutil.which("go", path=os.environ["PATH"] + ":/usr/local/go/bin")
 GO_VERSION = "1.27.0"  # the oldest that the modules accept
 
 
+def go_in(folder, *words, **environment):
+    """Runs the go command in a module that needs nothing from a network, and returns its output. Raises MissingTool as
+    GoModule does."""
+    GoModule("version")
+    return run([GO, *words], 900, cwd=folder, **environment)[1]
+
+
 class GoModule:
     """A module in the folder BUILD/go/NAME. The constructor writes a new go.mod. It raises MissingTool if Go is
     missing, or if it is older than GO_VERSION and does not download a newer toolchain (GOTOOLCHAIN)."""

@@ -29,7 +29,7 @@ OWN_MEMBERS = {
     "channels": {"order"},
     "sync": {"channels"},
     "delete": {"seqs"},
-    "delete_range": {"start_seq", "end_seq"},
+    "delete_range": {"start_seq", "end_seq", "ranges"},
     "delete_ranges": {"ranges"},
     "delete_before": {"before", "dry_run", "ranges", "clamp"},  # a dry run, and then its ranges
     "delete_since": {"since", "dry_run", "ranges", "clamp"},

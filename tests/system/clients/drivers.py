@@ -18,6 +18,7 @@ from tests.system.ui.run import Browser
 HERE = os.path.dirname(__file__)
 CLIENTS = os.path.join(ROOT, "api", "clients")
 COMPILED = os.path.join(BUILD, "clients")
+GO_DRIVER = os.path.join(BUILD, "go", "driver")
 IS_FULL = os.environ.get("FULL") == "1"  # as in `make soak`
 DURATIONS = ("timeout", "retry_for", "wait", "heartbeat", "ttl", "max_age", "max_idle")
 NODE_PROGRAM = f"""
@@ -55,9 +56,11 @@ def typescript_options(options):
 class Driver:
     """`last` is the client's last reply, with its cache and the rows of its store."""
 
-    def __init__(self, name, is_python):
+    def __init__(self, name, language):
         self.name = name
-        self.is_python = is_python
+        self.language = language
+        self.is_python = language == "python"
+        self.has_copies = language != "go"  # its driver keeps simple ones, with the client's sync
         self.last = None
 
     def exchange(self, line):
@@ -67,10 +70,10 @@ class Driver:
         self("connect", servers, is_direct, timeout=timeout, retry_for=retry_for)
 
     def spelling(self, name):
-        return name if self.is_python else camel_case(name)
+        return camel_case(name) if self.language == "typescript" else name
 
     def ask(self, method, *arguments, take=10000, **options):
-        if not self.is_python:
+        if self.language == "typescript":
             options = typescript_options(options)
             if method in ("batch", "send_many"):
                 arguments = [*arguments[:-1], [typescript_options(message) for message in arguments[-1]]]
@@ -93,7 +96,9 @@ class ProcessDriver(Driver):
     """words: another program that speaks the protocol of driver.py."""
 
     def __init__(self, stack, name, words=None):
-        super().__init__(name, is_python=name != "node")
+        super().__init__(name, {"node": "typescript", "go": "go"}.get(name, "python"))
+        if name == "go":
+            words = ["env", "GORACE=halt_on_error=1", GO_DRIVER]
         if not words and self.is_python:
             words = [CLIENT_PYTHON, os.path.join(HERE, "driver.py"), name]
         words = words or ["node", "--input-type=module", "-e", NODE_PROGRAM]
@@ -117,7 +122,7 @@ class BrowserDriver(Driver):
     """The client as a minified bundle, in a page at `port`."""
 
     def __init__(self, stack, port):
-        super().__init__("chromium", is_python=False)
+        super().__init__("chromium", "typescript")
         source = os.path.join(COMPILED, "page.js")
         with open(source, "w", encoding="utf-8") as file:
             file.write(PAGE_PROGRAM)

@@ -71,7 +71,7 @@ def served(nodes):
 
 
 def one_of_each_language(drivers):
-    return list({call.is_python: call for call in reversed(drivers)}.values())
+    return list({call.language: call for call in reversed(drivers)}.values())
 
 
 def connect_and_search(nodes, call, rooms):
@@ -361,7 +361,7 @@ def test_a_leader_that_is_cut_off_is_given_up(nodes, call, fronts, room):
 
     connect(nodes, call, fronts.addresses)
     fronts.wait_direct(call, room, 2)
-    own = 2 if call.name in ("fork", "node") else None  # so each language meets both
+    own = 2 if call.name in ("fork", "node", "go") else None  # so Python and TypeScript meet both
     end, has_waited = threading.Event(), []
     fronts.spoil = cut_off
     try:

@@ -13,11 +13,12 @@ import tempfile
 from tests.lib import MissingTool, Runner, TemporaryCluster, free_port, run, tests_in
 from tests.lib.programs import CLIENT_PYTHON
 
-from . import answers, contract, leaders, packages, suite
+from . import answers, contract, golang, leaders, packages, suite
 from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver, for_each
 
 PYTHON_PLACES = ["plain", "fork", "loops", "cancels"]
 TYPESCRIPT_PLACES = ["node", "chromium"]
+PLACES = [*PYTHON_PLACES, *TYPESCRIPT_PLACES, "go"]
 
 
 def need_uvloop():
@@ -57,8 +58,8 @@ def find_places(runner):
     """Returns the names of the drivers that are wanted, and can run here."""
     places = os.environ.get("PLACES", "").split(",")
     if places == [""]:
-        places = [name for name in PYTHON_PLACES + TYPESCRIPT_PLACES if IS_FULL or name != "plain"]
-    if unknown := set(places) - {*PYTHON_PLACES, *TYPESCRIPT_PLACES}:
+        places = [name for name in PLACES if IS_FULL or name != "plain"]
+    if unknown := set(places) - set(PLACES):
         sys.exit(f"run.py: no such place: {', '.join(unknown)}")
 
     python = [name for name in places if name in PYTHON_PLACES]
@@ -75,7 +76,8 @@ def find_places(runner):
         typescript = []
     if typescript and not runner.run("TypeScript compiles", packages.compile_typescript):
         typescript = []
-    return python + typescript
+    has_go = "go" in places and runner.run("Go compiles", golang.compile_driver)
+    return python + typescript + (["go"] if has_go else [])
 
 
 def tests_of(nodes, drivers):
@@ -88,7 +90,7 @@ def tests_of(nodes, drivers):
         tests["python: hosts"] = (python_hosts, nodes)
         tests["python: sockets"] = (python_sockets,)
         tests["python: sizes"] = (python_sizes, nodes)
-    if typescript := [call for call in drivers if not call.is_python]:
+    if typescript := [call for call in drivers if call.language == "typescript"]:
         if IS_FULL:
             tests["typescript: package"] = (packages.typescript_package, nodes)
         tests["typescript: names"] = (packages.typescript_names,)
@@ -98,14 +100,17 @@ def tests_of(nodes, drivers):
         tests["typescript: hosts"] = (typescript_hosts, nodes)
         tests["typescript: sizes"] = (typescript_sizes, nodes)
         tests["typescript: many open rooms"] = (for_each, suite.many_open_rooms, nodes, typescript)
+    if any(call.language == "go" for call in drivers):
+        tests |= {name: (test, nodes) for name, test in tests_in(vars(golang), "go: ").items()}
     for name, test in (tests_in(vars(contract)) | tests_in(vars(suite))).items():
-        tests[f"all: {name}"] = (for_each, test, nodes, drivers)
+        if able := [call for call in drivers if call.has_copies or not hasattr(test, "needs_copies")]:
+            tests[f"all: {name}"] = (for_each, test, nodes, able)
     for name, test in tests_in(vars(answers)).items():
         tests[f"answers: {name}"] = (for_each, test, nodes, drivers)
     if any(not isinstance(call, BrowserDriver) for call in drivers):
         tests["answers: a token for a prefix"] = (answers.a_token_for_a_prefix, nodes, drivers)
     tests["answers: each client follows another"] = (answers.each_client_follows_another, nodes, drivers)
-    one_of_each_language = list({call.is_python: call for call in drivers}.values())
+    one_of_each_language = list({call.language: call for call in drivers}.values())
     exporters = drivers if IS_FULL else one_of_each_language
     tests["all: an export of several requests"] = (for_each, suite.export_of_several_requests, nodes, exporters)
     tests["all: kills and pauses"] = (suite.kills_and_pauses, nodes, drivers)

@@ -36,6 +36,12 @@ def payloads(messages):
     return [one["payload"] for one in messages]
 
 
+def of_copies(test):
+    """Marks a test of what only a client with offline copies has."""
+    test.needs_copies = True
+    return test
+
+
 def test_ids_have_64_bits(nodes, call):
     name = next(name for n in range(100) if zlib.crc32((name := f"ids-{call.name}-{n}").encode()) % SLOTS >= 4)
     sent = [one["message_id"] for one in call.fill(f"2/{name}", 3)]
@@ -197,6 +203,7 @@ def test_errors_inside_a_200_and_replies_of_strangers(nodes, call):
     call("remove_consumer", call.name)  # later erasures would wait for it
 
 
+@of_copies
 def test_the_clock_of_a_device_only_hides(nodes, call):
     room = f"2/clock-{call.name}"
 
@@ -276,9 +283,10 @@ def test_a_damaged_message_is_reported_after_the_others(nodes, call):
         equal((error, end), ("damaged", None))
         equal(payloads(messages), list(range(2, 21)))
 
-        faults += [intact, altered(damage)]
-        call("sync", "$cache", [room], newest=1)
-        equal((call.error("load_older", "$cache", room), saved(call, room)), (["Unavailable", "damaged"], [20]))
+        if call.has_copies:
+            faults += [intact, altered(damage)]
+            call("sync", "$cache", [room], newest=1)
+            equal((call.error("load_older", "$cache", room), saved(call, room)), (["Unavailable", "damaged"], [20]))
 
 
 def test_a_feed_starts_again_only_without_its_consumer(nodes, call):
@@ -609,6 +617,7 @@ def test_request_repeats_only_what_is_safe(nodes, call):
     check("lethe_" in call("request", "GET", "/metrics"))
 
 
+@of_copies
 def test_inbox_and_scrolling_are_one_copy(_nodes, call):
     room, other = f"3/scroll-{call.name}", f"3/inbox-{call.name}"
 
@@ -642,6 +651,7 @@ def test_inbox_and_scrolling_are_one_copy(_nodes, call):
     equal(after_sync(), [1000, 1001])
 
 
+@of_copies
 def test_an_unread_count_that_is_a_lower_bound(nodes, call):
     """The server stops counting after 1,000 deleted ranges."""
     room = f"3/sieve-{call.name}"
@@ -716,7 +726,7 @@ def kills_and_pauses(nodes, drivers):
     with concurrent.futures.ThreadPoolExecutor(2 * len(drivers)) as pool, contextlib.ExitStack() as stack:
         tails = []
         for call in drivers:
-            follower = ProcessDriver(stack, "plain" if call.is_python else "node")
+            follower = ProcessDriver(stack, {"python": "plain", "typescript": "node", "go": "go"}[call.language])
             for client in (call, follower):
                 client.connect(nodes.servers(), timeout=2)  # each request to a paused node takes this long
             tails.append(pool.submit(follower, "tail", f"5/{call.name}", after_seq=0, heartbeat=2, take=len(ROUNDS)))
