@@ -4,7 +4,7 @@ package lethe
 
 import "context"
 
-const exportBytes = 4 << 20 // of one request
+const exportBytes = 1 << 20 // of one request
 
 // Counts say how much a [Selector] selects.
 type Counts struct {
