@@ -188,7 +188,7 @@ class AsyncConnection(SocketConnection, asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         self.parts.append(data)
         self.changed.set()
-        if self.transport and self.http.our_state is h11.IDLE:  # no request has asked for it
+        if self.transport and self.used_at and self.http.our_state is h11.IDLE:  # no request has asked for it
             self.transport.abort()
 
     def pause_writing(self) -> None:

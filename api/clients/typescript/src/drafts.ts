@@ -8,7 +8,7 @@ import { type Poller, QUIET_PAUSE } from "./poller.js";
 import type { AnswerEvent, Message } from "./shapes.js";
 import { Pages, type Source } from "./streams.js";
 import { Attempts, type Call, Failed, type Transport } from "./transport.js";
-import { now, sleep } from "./waiting.js";
+import { type Signal, now, sleep } from "./waiting.js";
 
 /** Of the client_msg_no. */
 export const PIECE_PREFIX = "lethe-piece-";
@@ -61,7 +61,7 @@ export class Draft {
   }
 
   /** A legal hold keeps pieces that have expired. The node's clock decides, because ours can be wrong. */
-  async isFresh(piece: Piece, signal: AbortSignal | undefined): Promise<boolean> {
+  async isFresh(piece: Piece, signal: Signal | undefined): Promise<boolean> {
     const query = { since: `-${piece.expires_at - piece.timestamp}ms`, limit: 1 };
     const path = this.path + "/messages";
     const page = await this.net.read({ method: "GET", path, query, expect: "messages", signal });
@@ -69,7 +69,7 @@ export class Draft {
   }
 
   /** Reads all changes, and returns whether there were any. */
-  async update(signal: AbortSignal | undefined): Promise<boolean> {
+  async update(signal: Signal | undefined): Promise<boolean> {
     const attempts = new Attempts(this.net, signal);
     let hasChanged = this.position === null;
     while (true) {
@@ -99,7 +99,7 @@ export class Draft {
     if (isKnown || (isNamed && one.from_uid === this.fromUid)) this.messages.set(one.message_seq, one);
   }
 
-  private async load(signal: AbortSignal | undefined): Promise<void> {
+  private async load(signal: Signal | undefined): Promise<void> {
     this.messages.clear();
     const start = { start_seq: this.questionSeq, order: "asc" };
     const list = { path: this.path + "/messages", member: "messages", convert: messageOf, limit: undefined, start };
@@ -145,7 +145,7 @@ export class Follower implements Source<AnswerEvent> {
     this.heartbeat = milliseconds("heartbeat", options.heartbeat ?? 15_000, 1);
   }
 
-  async read(signal: AbortSignal | undefined): Promise<AnswerEvent[]> {
+  async read(signal: Signal | undefined): Promise<AnswerEvent[]> {
     const { draft } = this;
     const end = this.text === undefined ? this.beginsBy : now() + this.heartbeat;
     while (true) {
@@ -161,7 +161,7 @@ export class Follower implements Source<AnswerEvent> {
     }
   }
 
-  private async event(isDue: boolean, signal: AbortSignal | undefined): Promise<AnswerEvent | undefined> {
+  private async event(isDue: boolean, signal: Signal | undefined): Promise<AnswerEvent | undefined> {
     const { draft, text: known } = this;
     const message = draft.find(draft.key);
     if (message) return { event: "done", message };

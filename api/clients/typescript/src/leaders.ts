@@ -50,8 +50,9 @@ function hashOf(path: string): number | undefined {
   if (!id) return undefined;
 
   let crc = ~0;
-  for (const [character, hex] of id.matchAll(/%([0-9a-f]{2})|./gi)) {
-    crc ^= hex ? parseInt(hex, 16) : character.charCodeAt(0);
+  const bytes = id.replace(/%([0-9a-f]{2})/gi, (_, hex) => String.fromCharCode(parseInt(hex, 16)));
+  for (let at = 0; at < bytes.length; at++) {
+    crc ^= bytes.charCodeAt(at);
     for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0xedb88320 : 0);
   }
   return ~crc >>> 0;

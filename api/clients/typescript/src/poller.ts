@@ -4,7 +4,7 @@
 import { channelMembers, nameOf } from "./parameters.js";
 import { toJson } from "./payloads.js";
 import { type Call, MAX_WAIT, type Transport } from "./transport.js";
-import { now, sleep, waitFor } from "./waiting.js";
+import { type Signal, now, sleep, waitFor } from "./waiting.js";
 
 /** Of one request. */
 const MAX_CHANNELS = 1024;
@@ -63,7 +63,7 @@ export class Poller {
   constructor(private readonly net: Transport) {}
 
   /** Returns when a channel may have changed, when the poll has failed, or after `timeout`. */
-  async wait(interests: Interest[], timeout: number, signal: AbortSignal | undefined): Promise<void> {
+  async wait(interests: Interest[], timeout: number, signal: Signal | undefined): Promise<void> {
     if (timeout <= 0) return;
     const waiter = { interests, wake: () => {} };
     const woken = new Promise<void>((resolve) => (waiter.wake = resolve));
@@ -118,7 +118,7 @@ export class Poller {
     );
   }
 
-  private async changedChannels(interests: Interest[], signal: AbortSignal): Promise<Set<string>> {
+  private async changedChannels(interests: Interest[], signal: Signal): Promise<Set<string>> {
     const parts = partsOf(interests);
     const begun = now();
     const changed = new Set<string>();

@@ -8,7 +8,7 @@ import { type Members, nameOf, whole } from "./parameters.js";
 import { type Json, messageOf } from "./payloads.js";
 import type { ExportedMessage, Message, Stream } from "./shapes.js";
 import { SCAN_TIME, type Transport } from "./transport.js";
-import { checkSignal, onAbort } from "./waiting.js";
+import { type Signal, Stop, checkSignal, onAbort } from "./waiting.js";
 
 /** Each page is twice as long as the one before, so a caller that stops early has read little. */
 const FIRST_PAGE = 16;
@@ -17,8 +17,8 @@ const MAX_PAGE = 1000;
 const SMALL_LIMIT = 100;
 /** By Newest. A page has up to about 1 MiB. */
 const MAX_KEPT_PAGES = 8;
-/** Of one request. */
-const EXPORT_SIZE = 4 << 20;
+/** Of one request. More would outlive the young generation of the heap, and make the process grow. */
+const EXPORT_SIZE = 1 << 20;
 
 export interface Source<T> {
   /** An abort ends an endless stream without an error. A part of another stream would look like the whole. */
@@ -29,32 +29,32 @@ export interface Source<T> {
   /** Is thrown after the items that were read, so that it keeps none of them back. */
   error?: unknown;
   /** Returns the next items, which may be none. */
-  read(signal: AbortSignal | undefined): Promise<T[]>;
+  read(signal: Signal | undefined): Promise<T[]>;
 }
 
 /** The state is in the closure, so the stream also works behind a Proxy. */
-export function streamOf<T>(source: Source<T>, signal: AbortSignal | undefined): Stream<T> {
-  const control = new AbortController();
+export function streamOf<T>(source: Source<T>, signal: Signal | undefined): Stream<T> {
+  const stop = new Stop();
   let items: T[] = [];
   let taken = 0;
   let running = 0; // calls of `next` that have not ended
   let last: Promise<IteratorResult<T>>; // each of them waits for the one before
 
   async function next(): Promise<IteratorResult<T>> {
-    const withdraw = onAbort(signal, () => control.abort());
+    const withdraw = onAbort(signal, () => stop.abort());
     try {
-      checkSignal(control.signal);
+      checkSignal(stop);
       while (taken === items.length) {
         const { error } = source;
         source.error = undefined;
         if (error) throw error;
         if (source.isDone) break;
         [items, taken] = [[], 0]; // the old items are not kept while the new ones are read
-        items = await source.read(control.signal);
+        items = await source.read(stop);
       }
       if (taken < items.length) return { done: false, value: items[taken++] };
     } catch (error) {
-      if (!control.signal.aborted) throw error;
+      if (!stop.aborted) throw error;
       if (!source.isEndless) checkSignal(signal);
     } finally {
       withdraw();
@@ -70,15 +70,15 @@ export function streamOf<T>(source: Source<T>, signal: AbortSignal | undefined):
     get unmatched_from_uids() {
       return source.unmatchedUsers ?? null;
     },
-    close: () => control.abort(),
+    close: () => stop.abort(),
     next: () => {
-      const isReady = running === 0 && taken < items.length && !control.signal.aborted && !signal?.aborted;
+      const isReady = running === 0 && taken < items.length && !stop.aborted && !signal?.aborted;
       if (isReady) return Promise.resolve({ done: false, value: items[taken++] });
       last = running++ > 0 ? last.then(next, next) : next();
       return last;
     },
     return: async () => {
-      control.abort();
+      stop.abort();
       return { done: true, value: undefined };
     },
     [Symbol.asyncIterator]: () => stream,
@@ -119,7 +119,7 @@ export class Pages<T> implements Source<T> {
     return { ...this.list.filters, ...this.place, limit: Math.min(this.size, this.left) };
   }
 
-  async read(signal: AbortSignal | undefined): Promise<T[]> {
+  async read(signal: Signal | undefined): Promise<T[]> {
     const { path, member, convert } = this.list;
     const page = await this.net.read({ method: "GET", path, query: this.query(), expect: member, signal });
     if (page.unknown) throw new Unavailable(problemOf("no_leader", `the list is incomplete: ${page.unknown}`));
@@ -163,7 +163,7 @@ export class Reversed<T> implements Source<T> {
 
   constructor(private readonly pages: Pages<T>) {}
 
-  async read(signal: AbortSignal | undefined): Promise<T[]> {
+  async read(signal: Signal | undefined): Promise<T[]> {
     while (!this.pages.isDone) this.items.push(...(await this.pages.read(signal)));
     this.position = this.pages.position;
     this.error = this.pages.error;
@@ -188,7 +188,7 @@ export class Newest implements Source<Message> {
 
   constructor(private readonly backwards: Pages<Message>) {}
 
-  async read(signal: AbortSignal | undefined): Promise<Message[]> {
+  async read(signal: Signal | undefined): Promise<Message[]> {
     const { backwards } = this;
     while (!backwards.isDone) {
       const messages = await backwards.read(signal);
@@ -222,7 +222,7 @@ export class Export implements Source<ExportedMessage> {
 
   constructor(private readonly net: Transport, private readonly selector: Members) {}
 
-  async read(signal: AbortSignal | undefined): Promise<ExportedMessage[]> {
+  async read(signal: Signal | undefined): Promise<ExportedMessage[]> {
     const lines: Json[] = await this.net.read({
       method: "POST",
       path: "/v1/messages:export",
@@ -236,6 +236,6 @@ export class Export implements Source<ExportedMessage> {
     this.isDone = "done" in last;
     this.cursor = last.cursor;
     if (this.isDone) this.unmatchedUsers = lines.pop().unmatched_from_uids;
-    return lines.map(({ cursor: _, ...line }) => ({ ...messageOf(line), channel: nameOf(line) }));
+    return lines.map(({ cursor: _, ...line }) => Object.assign(messageOf(line), { channel: nameOf(line) }));
   }
 }

@@ -13,7 +13,7 @@ import { type Poller, QUIET_PAUSE, partsOf } from "./poller.js";
 import type { Copy, CopyCache, Message } from "./shapes.js";
 import { Pages, Reversed, type Source } from "./streams.js";
 import { Attempts, type Call, Failed, type Transport } from "./transport.js";
-import { checkSignal, inTurn, now, sleep } from "./waiting.js";
+import { type Signal, checkSignal, inTurn, now, sleep } from "./waiting.js";
 
 const LOST_POSITION = ["unknown_history", "bad_position"];
 
@@ -30,7 +30,7 @@ export class Sync {
   private readonly outages = new Map<string, Failed>();
   /** Since the outages began. */
   private retries?: Attempts;
-  private signal?: AbortSignal;
+  private signal?: Signal;
 
   constructor(
     private readonly net: Transport,
@@ -45,7 +45,7 @@ export class Sync {
   }
 
   /** Returns the channels that have changed. It waits up to `wait` for one. */
-  async run(wait: number, signal: AbortSignal | undefined): Promise<string[]> {
+  async run(wait: number, signal: Signal | undefined): Promise<string[]> {
     const [changed, error] = await this.rounds(wait, signal, false);
     if (error) throw error;
     return changed;
@@ -55,7 +55,7 @@ export class Sync {
    * Returns the channels that have changed since the last call, and the error of a channel that has failed.
    * isWatch: changes do not wait for the end of an outage, because the next call continues the retries.
    */
-  async rounds(wait: number, signal: AbortSignal | undefined, isWatch: boolean): Promise<[string[], unknown]> {
+  async rounds(wait: number, signal: Signal | undefined, isWatch: boolean): Promise<[string[], unknown]> {
     this.signal = signal;
     const end = now() + wait;
     while (true) {
@@ -80,7 +80,7 @@ export class Sync {
   }
 
   /** Adds older messages to the copy of the only channel, and returns them. */
-  async loadOlder(limit: number, signal: AbortSignal | undefined): Promise<Message[]> {
+  async loadOlder(limit: number, signal: Signal | undefined): Promise<Message[]> {
     const [name] = this.names;
     this.signal = signal;
     if ((await copies.load(this.cache, name)).position !== null) return this.extend(name, limit, true);
@@ -284,7 +284,7 @@ export class Watch implements Source<string[]> {
 
   constructor(private readonly sync: Sync, private readonly heartbeat: number) {}
 
-  async read(signal: AbortSignal | undefined): Promise<string[][]> {
+  async read(signal: Signal | undefined): Promise<string[][]> {
     const [changed, error] = await this.sync.rounds(this.wait, signal, true);
     this.error = error;
     if (error && changed.length === 0) return [];

@@ -12,7 +12,7 @@ import { type Poller, QUIET_PAUSE } from "./poller.js";
 import type { SeqRange, TailEvent } from "./shapes.js";
 import type { Source } from "./streams.js";
 import { Attempts, type Call, Failed, type Transport } from "./transport.js";
-import { now, sleep } from "./waiting.js";
+import { type Signal, now, sleep } from "./waiting.js";
 
 class Place {
   /** position: of the server; empty: the start of the channel. */
@@ -89,7 +89,7 @@ export class Tail implements Source<TailEvent> {
     this.place = options.position ? Place.parse(options.position) : undefined;
   }
 
-  async read(signal: AbortSignal | undefined): Promise<TailEvent[]> {
+  async read(signal: Signal | undefined): Promise<TailEvent[]> {
     const end = now() + this.heartbeat;
     let events = this.place?.position ? [] : await this.begin(signal);
     while (events.length === 0) {
@@ -109,7 +109,7 @@ export class Tail implements Source<TailEvent> {
    * Gets a position from a page: the newest message, or the first one after `afterSeq`.
    * No message is yielded without one, because only a position brings the delete of a channel that is forgotten.
    */
-  private async begin(signal: AbortSignal | undefined): Promise<TailEvent[]> {
+  private async begin(signal: Signal | undefined): Promise<TailEvent[]> {
     const afterSeq = this.place?.seq ?? this.afterSeq;
     const query = { after_seq: afterSeq, limit: 1 };
     const page = await this.net.read({ method: "GET", path: this.path, query, expect: "position", signal });
@@ -121,7 +121,7 @@ export class Tail implements Source<TailEvent> {
     return [{ event: "message", message: messageOf(page.messages[0]), position: page.position }];
   }
 
-  private async ask(signal: AbortSignal | undefined): Promise<Json> {
+  private async ask(signal: Signal | undefined): Promise<Json> {
     const body = { channels: [{ ...channelMembers(this.channel), position: this.place!.position }] };
     const call: Call = { method: "POST", path: "/v1/channels:sync", body, expect: "channels", signal };
     const attempts = new Attempts(this.net, signal);

@@ -6,7 +6,7 @@ import type { ClientOptions } from "./options.js";
 import { type Members, milliseconds, only } from "./parameters.js";
 import { type Json, bodyOf, fromJson, hasLoneSurrogate } from "./payloads.js";
 import type { Problem } from "./shapes.js";
-import { checkSignal, now, onAbort, sleep } from "./waiting.js";
+import { type Signal, checkSignal, now, onAbort, sleep } from "./waiting.js";
 
 /** How long a node is asked to hold one request. */
 export const MAX_WAIT = 20_000;
@@ -28,7 +28,7 @@ type IsLastLine = (line: Json, size: number) => boolean;
 export interface Call {
   method: string;
   path: string;
-  signal: AbortSignal | undefined;
+  signal: Signal | undefined;
   body?: unknown;
   query?: Members;
   headers?: Record<string, string>;
@@ -243,7 +243,7 @@ export class Attempts {
   private end?: number;
   private pause = FIRST_PAUSE;
 
-  constructor(private net: Transport, private signal: AbortSignal | undefined, private write?: Write) {
+  constructor(private net: Transport, private signal: Signal | undefined, private write?: Write) {
     net.node = net.leaders.homeFor(net.node);
     this.node = net.node;
   }
