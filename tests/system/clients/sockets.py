@@ -18,6 +18,7 @@ import lethe
 CERTIFICATE, KEY = sys.argv[1:]
 PATIENCE = 60
 LARGE = "x" * (7 << 20)
+ASKED = "x" * lethe.sockets.MAX_UNASKED_BYTES  # too large with its quotes
 closed = threading.Semaphore(0)
 ended = threading.Event()
 
@@ -40,12 +41,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.path == "/refused":  # as a node does with a wrong token
             self.reply(401, b"", Connection="close")
             return False
+        if self.path in ("/old", "/never"):  # as Squid before version 3.2
+            self.reply(417, b"")
+            return False
         return self.path == "/deaf" or super().handle_expect_100()
 
     def do_POST(self):
         if self.path == "/refused":
             return self.reply(401, b"", Connection="close")
-        self.reply(200, b"%d" % len(self.rfile.read(int(self.headers["Content-Length"]))))
+        size = len(self.rfile.read(int(self.headers["Content-Length"])))
+        self.reply(417 if self.path == "/never" else 200, b"%d" % size)
 
     def do_GET(self):
         if self.path == "/gzip":
@@ -108,6 +113,8 @@ def check_all(url, client_class, finish):
         with unittest.mock.patch("lethe.sockets.CONTINUE_TIME", 0.01):
             assert ask(client, "/deaf", LARGE) == str(len(LARGE) + 2)
         assert ask(client, "/refused", LARGE) == lethe.Denied
+        assert ask(client, "/old", ASKED) == str(len(ASKED) + 2), "a proxy that refuses the header Expect"
+        assert ask(client, "/never", ASKED) == lethe.Invalid
         assert ask(client, "/cut") == lethe.Unavailable
         assert ask(client_of(timeout=0.1), "/silent") == lethe.Unavailable
 

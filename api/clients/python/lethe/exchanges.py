@@ -52,8 +52,10 @@ class Exchange:
     write_timeout: float
     read_timeout: float
     reader: Reader | None = None
+    may_ask: bool = True  # whether a large body waits for "100 Continue"
 
     def __post_init__(self) -> None:
+        self.has_asked = False
         self.status = 0
         self.reply_headers: dict[str, str] = {}
         self.parts: list[bytes] = []  # of the reply's body, if the reader has not taken them

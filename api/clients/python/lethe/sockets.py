@@ -90,7 +90,8 @@ class SocketConnection(Connection):
         size = len(exchange.content or b"")
         if size or exchange.method in ("POST", "PUT", "PATCH"):
             headers["content-length"] = str(size)
-        if size > MAX_UNASKED_BYTES:
+        exchange.has_asked = exchange.may_ask and size > MAX_UNASKED_BYTES
+        if exchange.has_asked:
             headers["expect"] = "100-continue"
 
         target = self.root + urllib.parse.quote(exchange.target, IN_TARGETS)
@@ -103,7 +104,7 @@ class SocketConnection(Connection):
         """Returns the reply, if it has come before the body was sent."""
         data = self.http.send(request) or b""
         content = exchange.content or b""
-        if len(content) > MAX_UNASKED_BYTES:
+        if exchange.has_asked:
             await self.write(data, exchange.write_timeout)
             data = b""
             with contextlib.suppress(TimeoutError):

@@ -278,8 +278,12 @@ class Transport:
         if watch and node != attempts.node:
             # The address of a leader may have passed to another cluster, which then refuses.
             exchange.headers["lethe-cluster"] = watch.cluster
+        look = functools.partial(self.look, watch) if watch else None
         try:
-            await self.pool.run(exchange, attempts.stop, functools.partial(self.look, watch) if watch else None)
+            await self.pool.run(exchange, attempts.stop, look)
+            if exchange.status == 417 and exchange.has_asked:  # a proxy refuses the header Expect
+                exchange = dataclasses.replace(exchange, may_ask=False)
+                await self.pool.run(exchange, attempts.stop, look)
         except (httpx.InvalidURL, httpx.LocalProtocolError, UnicodeError):
             raise Invalid(problem_of("bad_parameter", "the path, the query or a header is not valid in HTTP")) from None
         except (httpx.RequestError, ssl.SSLError) as error:
