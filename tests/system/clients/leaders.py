@@ -145,6 +145,7 @@ class Fronts:
 
     def __init__(self, stack, nodes):
         self.seen = []
+        self.current = threading.local()  # for `spoil`: the `target` of its request
         self.named_cluster = {}  # the header Lethe-Cluster of the last POST at each node
         self.spoil = lambda _node, _method, forward: forward()
         self.addresses = [f"127.0.0.1:{stack.enter_context(serving(self.handler_of(one)))}" for one in nodes.nodes]
@@ -157,10 +158,13 @@ class Fronts:
                 body = self.rfile.read(int(self.headers.get("Content-Length", 0))) or None
 
                 def forward():
-                    reply = node.insist(self.command, self.path, body)
+                    condition = {name: self.headers[name] for name in ["If-Match"] if name in self.headers}
+                    reply = node.insist(self.command, self.path, body, condition)
                     hints = {name.title(): value for name, value in reply.headers.items() if "lethe-" in name.lower()}
+                    hints |= {name: reply.headers[name] for name in ["ETag"] if name in reply.headers}
                     return reply.status, reply.body, {"Content-Type": reply.headers.get("content-type", ""), **hints}
 
+                fronts.current.target = self.path
                 fronts.seen.append((node.id, self.command, "Authorization" in self.headers))
                 if self.command == "POST":
                     fronts.named_cluster[node.id] = self.headers.get("Lethe-Cluster")
@@ -192,6 +196,13 @@ class Fronts:
 
     def questions(self):
         return [node for node, method, _ in self.seen if method == "OPTIONS"]
+
+
+class SilentModel(Handler):
+    """The source of an answer without text; see answers.py."""
+
+    def do_POST(self):
+        self.reply(200, b"null", {})
 
 
 def behind_fronts(test, choose=one_of_each_language):
@@ -400,6 +411,37 @@ def test_a_leader_that_refuses(nodes, call, fronts, room):
 
     # A pause of the machine can outlast the time for which the node is avoided.
     wait_until(lambda: visits_with("unready") == [1], PATIENCE, "the node is avoided")
+
+
+@behind_fronts
+def test_an_answer_looks_again_after_a_failure_at_the_leader(nodes, call, fronts, room):
+    """Even a request that is refused would leave the text of a deleted conversation on the disks."""
+    path = f"/v1/channels/9/{urllib.parse.quote(room[2:], safe='')}"
+
+    def nodes_of_sends(deletes):
+        """The leader refuses each send. Returns where the first piece went, and the error of the call."""
+
+        def spoil(node, method, forward):
+            if method != "POST" or not fronts.current.target.endswith("/messages"):
+                return forward()
+            sends.append(node)
+            if node != 2:
+                return forward()
+            if deletes:
+                nodes.node(1).insist("POST", path + "/deletes", {"keep": 0}, expect=200)
+            return refusal(503, "busy")(forward)
+
+        seq, sends = call("send", room, "why?", from_uid="ann")["message_seq"], []
+        fronts.wait_direct(call, room, 2)
+        fronts.spoil, intact = spoil, fronts.spoil
+        with serving(SilentModel) as port:
+            error = call.error("stream_answer", room, seq, {"$pieces": f"http://127.0.0.1:{port}"}, from_uid="bot")
+        fronts.spoil = intact
+        return sends[:2], error
+
+    connect(nodes, call, fronts.addresses)
+    equal(nodes_of_sends(deletes=False), ([2, 1], None))
+    equal(nodes_of_sends(deletes=True), ([2], ["Conflict", "answer_deleted"]))
 
 
 @behind_fronts

@@ -50,6 +50,10 @@ class CheckedAttempts(Attempts):
         await super().failed(failure)
         raise LookAgain
 
+    def failed_at_leader(self, failure: Failed, server: str) -> None:
+        super().failed_at_leader(failure, server)
+        raise LookAgain
+
 
 def sent_of(message: Message) -> Sent:
     return {

@@ -126,6 +126,7 @@ class Attempts:
     def progress(self) -> None:
         self.end: float | None = None
         self.pause = FIRST_PAUSE
+        self.is_retry = False
 
     def refused(self, problem: Problem) -> LetheError:
         """Returns the error for a refusal. It says nothing about an earlier attempt whose reply was lost."""
@@ -136,11 +137,17 @@ class Attempts:
     def may_give_up(self) -> bool:
         """A node that was only frozen applies an attempt late. So only a write that is harmless then is given up
         before its timeout. A retry never is."""
-        return self.end is None and (self.write is None or self.write.is_harmless_late)
+        return not self.is_retry and (self.write is None or self.write.is_harmless_late)
 
     def note(self, failure: Failed) -> None:
+        self.is_retry = True
         if self.write:
             self.is_unknown |= failure.is_unknown
+
+    def failed_at_leader(self, failure: Failed, server: str) -> None:
+        """A hint must not use up the time for retries, or move the home node."""
+        self.note(failure)
+        logger.info("retrying after %s at the leader %s", failure.problem["code"], server)
 
     async def failed(self, failure: Failed) -> None:
         """Pauses before the next attempt, or raises the error of the call."""
@@ -224,9 +231,8 @@ class Transport:
                 self.leaders.failed(node, failure.problem["code"], time.monotonic() - begun)
                 if node == attempts.node:
                     await attempts.failed(failure)
-                else:  # a hint must not use up the time for retries, or move the home node
-                    attempts.note(failure)
-                    logger.info("retrying after %s at the leader %s", failure.problem["code"], self.servers[node])
+                else:
+                    attempts.failed_at_leader(failure, self.servers[node])
             node, watch = attempts.node, None
 
     async def first_node(self, request: Request, attempts: Attempts) -> tuple[int, Watch | None]:

@@ -55,6 +55,11 @@ class CheckedAttempts extends Attempts {
     await super.failed(failure);
     throw new LookAgain();
   }
+
+  override failedAtLeader(failure: Failed, server: string): void {
+    super.failedAtLeader(failure, server);
+    throw new LookAgain();
+  }
 }
 
 function sentOf({ message_seq, message_id, client_msg_no, timestamp }: Message): Sent {

@@ -240,6 +240,7 @@ function cacheOption(): RequestInit {
 export class Attempts {
   node: number;
   private isUnknown = false;
+  private isRetry = false;
   private end?: number;
   private pause = FIRST_PAUSE;
 
@@ -249,6 +250,7 @@ export class Attempts {
   }
 
   progress(): void {
+    this.isRetry = false;
     this.end = undefined;
     this.pause = FIRST_PAUSE;
   }
@@ -269,13 +271,20 @@ export class Attempts {
    * timeout. A retry never is.
    */
   mayGiveUp(): boolean {
-    return this.end === undefined && (!this.write || !!this.write.isHarmlessLate);
+    return !this.isRetry && (!this.write || !!this.write.isHarmlessLate);
   }
 
   /** Throws if the caller has aborted the attempt, which is no failure of the node. */
   note(failure: Failed): void {
+    this.isRetry = true;
     if (this.write) this.isUnknown ||= failure.isUnknown;
     this.checkSignal();
+  }
+
+  /** A hint must not use up the time for retries, or move the home node. */
+  failedAtLeader(failure: Failed, server: string): void {
+    this.note(failure);
+    this.net.logger?.info(`lethe: retrying after ${failure.problem.code} at the leader ${server}`);
   }
 
   /** Pauses before the next attempt, or throws the error of the call. */
@@ -345,10 +354,8 @@ export class Transport {
         if (!(failure instanceof Failed)) throw failure;
         attempts.note(failure);
         this.leaders.failed(node, failure.problem.code, now() - begun);
-
-        // A hint must not use up the time for retries, or move the home node.
-        if (!watch?.followsHint) await attempts.failed(failure);
-        else this.logger?.info(`lethe: retrying after ${failure.problem.code} at the leader ${this.servers[node]}`);
+        if (watch?.followsHint) attempts.failedAtLeader(failure, this.servers[node]);
+        else await attempts.failed(failure);
       }
     }
   }
