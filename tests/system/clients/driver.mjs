@@ -126,9 +126,9 @@ export function driverOf(lethe) {
       reply = { result: settled, position: result?.position, unmatched: result?.unmatched_from_uids };
     } catch (error) {
       if (!(error instanceof lethe.LetheError)) throw error;
-      const { problem, retryKey, jobId, salt } = error;
+      const { problem, retryKey, jobId, salt, erasure } = error;
       const text = error.stack + JSON.stringify(error);
-      reply = { error: [error.name, error.code], text, problem, retry_key: retryKey, job_id: jobId, salt };
+      reply = { error: [error.name, error.code], text, problem, retry_key: retryKey, job_id: jobId, salt, erasure };
     }
     const state = {
       cache: Object.fromEntries([...copies].map(([channel, copy]) => [channel, JSON.parse(copy)])),

@@ -206,7 +206,8 @@ async def perform(commands, name, arguments, options, take):
             reply = {"result": await settle(result, take), "position": getattr(result, "position", None)}
             return reply | {"unmatched": getattr(result, "unmatched_from_uids", None)}
         except lethe.LetheError as error:
-            members = {name: getattr(error, name, None) for name in ("problem", "retry_key", "job_id", "salt")}
+            names = ("problem", "retry_key", "job_id", "salt", "erasure")
+            members = {name: getattr(error, name, None) for name in names}
             return {"error": [type(error).__name__, error.code], "text": repr(error), **members}
         except TypeError as error:
             if "unexpected keyword argument" not in str(error):

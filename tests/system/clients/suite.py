@@ -570,6 +570,41 @@ def test_a_case_closes_when_its_consumers_have_confirmed(nodes: Any, call: Any) 
     equal([one["channel"] for one in call("channels", f"12/own/{user}")], [f"12/own/{user}x/1"])
 
 
+def test_an_erasure_that_leaves_an_own_channel_fails(nodes, call):
+    """Someone writes there after the jobs have begun."""
+    if call.language == "go":  # it does not check yet
+        return
+    user = f"left-{call.name}"
+    own, node = f"12/own/{user}/", nodes.node(1)
+    path = "/v1/channels/12/" + urllib.parse.quote(f"own/{user}/late", safe="")
+    call.fill(own + "1", 1, user)
+
+    def write_late(forward):
+        reply = forward()
+        node.insist("POST", path + "/messages", {"payload": "a", "from_uid": "agent", "client_msg_no": "1"})
+        return reply
+
+    def error_if_the_list_gets(fault):
+        with proxied(nodes, call, retry_for=0, fault_for=lambda _, target, __: "/v1/channels?" in target and fault):
+            error = call.error("erase", user, own_prefix=own, salt=erasure["salt"])
+            return error, call.last.get("salt")
+
+    with proxied(nodes, call) as faults:
+        faults.append(write_late)
+        equal(call.error("erase", user, own_prefix=own), ["Conflict", "incomplete"])
+        erasure = call.last["erasure"]
+    names = ["--from-uid", user, "--own-prefix", own[3:]]
+    check_certificate(nodes, call, erasure["certificate"], erasure["salt"], *names)
+
+    equal(error_if_the_list_gets(refusal(403, "forbidden"))[0], ["Conflict", "incomplete"], "without the role 'read'")
+    equal(error_if_the_list_gets(refusal(503, "no_leader")), (["OutcomeUnknown", "no_leader"], erasure["salt"]))
+    call("clear", own + "late")
+    equal(error_if_the_list_gets(None)[0], ["Conflict", "incomplete"], "only the name is left")
+
+    call("erase", user, own_prefix=own)
+    equal(call("channels", own), [])
+
+
 def test_a_legal_hold(_nodes, call):
     name = f"held-{call.name}"
     room = f"10/{name}"

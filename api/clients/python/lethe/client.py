@@ -605,7 +605,8 @@ class AsyncClient:
         salt: only that of an OutcomeUnknown, to continue its erasure. That spares the messages that came since.
 
         Raises OutcomeUnknown after `wait` seconds, and says there what is open; the erasure continues. Raises Held if a
-        legal hold keeps some messages, and Incomplete if a job is cancelled.
+        legal hold keeps some messages, and Incomplete if a job is cancelled. Raises Conflict with the code "incomplete"
+        if an own channel is left; its `erasure` has the result.
         """
         body = selector_of(from_uid, channel, prefix, ..., ..., all) | own_members(own_prefix, force_prefix)
         body |= {"block": block, "forget_channels": forget_channels, "reason": reason, "operator": operator}

@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """The errors of the client. None of them contains a payload or a token, so they are safe to log."""
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from .shapes import Erasure
 
 Problem = dict[str, Any]  # the body of an error (RFC 9457)
 
@@ -36,7 +39,12 @@ class NotFound(LetheError):
 
 
 class Conflict(LetheError):
-    """The channel or the message has changed, or a certificate is not ready (409, 412)."""
+    """The channel or the message has changed, or a certificate is not ready (409, 412).
+
+    With the code "incomplete", `erase` has finished, but an own channel is left. `erasure` then has its result.
+    """
+
+    erasure: "Erasure | None" = None
 
 
 class AlreadyDeleted(Conflict):

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from .errors import (
     AlreadyDeleted,
     Conflict,
+    Denied,
     Held,
     Incomplete,
     Invalid,
@@ -21,10 +22,14 @@ from .errors import (
 from .parameters import Members, channel_members, duration_of, given, milliseconds_of, path_of, segment
 from .payloads import Json, payload_members, to_json
 from .shapes import Deleted, Erasure, StartedJob
-from .transport import MAX_WAIT, MAYBE_APPLIED, Attempts, Failed, Request, Transport, Write
+from .transport import MAX_WAIT, MAYBE_APPLIED, SCAN_TIME, Attempts, Failed, Request, Transport, Write
 
 JOB_WAIT = 2  # seconds between two looks at the state of a job
 PAUSE = 0.2  # seconds before a node is asked again to wait
+OWN_CHANNEL_LEFT = (
+    "an own channel is still there, for example because someone wrote to it after the erasure began: "
+    "stop that writer, and erase again without a salt"
+)
 
 
 def new_key() -> str:
@@ -208,6 +213,17 @@ async def confirmed_certificate(net: Transport, job_id: str, end: float) -> str:
         await net.waiter.wait(None, timeout=PAUSE)
 
 
+async def has_own_channel(net: Transport, body: Members) -> bool:
+    """A token that may not list channels learns only of those that have messages."""
+    query = {"channel_type": body["own_channel_type"], "channel_prefix": body["own_prefix"], "limit": 1}
+    try:
+        return bool((await net.read(Request("GET", "/v1/channels", query=query, expect="channels")))["channels"])
+    except Denied:
+        dry_run = given(body | {"dry_run": True})
+        request = Request("POST", "/v1/messages:delete", dry_run, expect="own_channels", silence=SCAN_TIME)
+        return bool((await net.read(request))["own_channels"]["channel_count"])
+
+
 async def erase(net: Transport, body: Members, salt: str | None, wait: float) -> Erasure:
     end = time.monotonic() + wait
     salt = new_key() if salt is None else salt
@@ -221,7 +237,8 @@ async def erase(net: Transport, body: Members, salt: str | None, wait: float) ->
             erasure["own_channels_job_id"] = begun["own_channels_job_id"]
             own = await confirmed_certificate(net, begun["own_channels_job_id"], end)
             erasure["certificate"] = f'{{"format":"lethe-case-certificate-1","user":{text},"own_channels":{own}}}\n'
-        return erasure
+        if "own_prefix" not in body or not await has_own_channel(net, body):
+            return erasure
     except (Held, Incomplete):
         raise
     except LetheError as error:  # the detail of a Conflict says what is open
@@ -229,3 +246,7 @@ async def erase(net: Transport, body: Members, salt: str | None, wait: float) ->
         unknown.job_id = begun["id"]
         unknown.salt = salt
         raise unknown from None
+
+    conflict = Conflict(problem_of("incomplete", OWN_CHANNEL_LEFT, 409))
+    conflict.erasure = erasure
+    raise conflict

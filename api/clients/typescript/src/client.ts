@@ -437,7 +437,8 @@ export class Client {
    * `startDelete` with `erase`.
    *
    * Throws OutcomeUnknown after `wait`, and says there what is open; the erasure continues. Throws Held if a legal
-   * hold keeps some messages, and Incomplete if a job is cancelled.
+   * hold keeps some messages, and Incomplete if a job is cancelled. Throws Conflict with the code "incomplete" if an
+   * own channel is left; its `erasure` has the result.
    */
   async erase(users: Users, options: EraseOptions = {}): Promise<Erasure> {
     only(options, [...PLACE, ...OWN, ...JOB, "salt", "wait"]);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The errors of the client. None of them contains a payload or a token, so they are safe to log.
-import type { Problem } from "./shapes.js";
+import type { Erasure, Problem } from "./shapes.js";
 
 /**
  * `status`, `code` and `detail` are those of the server, and `problem` is its whole reply.
@@ -37,9 +37,14 @@ export class NotFound extends LetheError {
   override name = "NotFound";
 }
 
-/** The channel or the message has changed, or a certificate is not ready (409, 412). */
+/**
+ * The channel or the message has changed, or a certificate is not ready (409, 412).
+ *
+ * With the code "incomplete", `erase` has finished, but an own channel is left. `erasure` then has its result.
+ */
 export class Conflict extends LetheError {
   override name = "Conflict";
+  erasure?: Erasure;
 }
 
 /**

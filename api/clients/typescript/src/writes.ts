@@ -3,6 +3,7 @@
 import {
   AlreadyDeleted,
   Conflict,
+  Denied,
   Held,
   Incomplete,
   Invalid,
@@ -34,9 +35,21 @@ import {
 } from "./parameters.js";
 import { type Json, payloadMembers, toJson } from "./payloads.js";
 import type { Deleted, Erasure, Job, Sent, StartedJob } from "./shapes.js";
-import { Attempts, type Call, Failed, MAX_WAIT, MAYBE_APPLIED, type Transport, type Write } from "./transport.js";
+import {
+  Attempts,
+  type Call,
+  Failed,
+  MAX_WAIT,
+  MAYBE_APPLIED,
+  SCAN_TIME,
+  type Transport,
+  type Write,
+} from "./transport.js";
 import { now, sleep } from "./waiting.js";
 
+const OWN_CHANNEL_LEFT =
+  "an own channel is still there, for example because someone wrote to it after the erasure began: " +
+  "stop that writer, and erase again without a salt";
 /** The time between two looks at the state of a job. */
 const JOB_WAIT = 2000;
 /** The pause before a node is asked again to wait. */
@@ -280,17 +293,33 @@ async function confirmedCertificate(net: Transport, jobId: string, end: number, 
   }
 }
 
+/** A token that may not list channels learns only of those that have messages. */
+async function hasOwnChannel(net: Transport, selector: Members, signal?: AbortSignal): Promise<boolean> {
+  const query = { channel_type: selector.own_channel_type, channel_prefix: selector.own_prefix, limit: 1 };
+  try {
+    const page = await net.read({ method: "GET", path: "/v1/channels", query, expect: "channels", signal });
+    return page.channels.length > 0;
+  } catch (error) {
+    if (!(error instanceof Denied)) throw error;
+  }
+  const body = { ...selector, dry_run: true };
+  const call: Call = { method: "POST", path: "/v1/messages:delete", body, expect: "own_channels", signal };
+  return (await net.read({ ...call, silence: SCAN_TIME })).own_channels.channel_count > 0;
+}
+
 export async function erase(net: Transport, users: Users, options: EraseOptions, wait: number): Promise<Erasure> {
   const end = now() + wait;
   const begun = await beginJobs(net, users, options, true);
   const { id, salt, own_channels_job_id } = begun;
+  let erasure: Erasure;
   try {
     const text = await confirmedCertificate(net, id, end, options.signal);
     if (!("ownPrefix" in options)) return { ...jobOf(begun), certificate: text };
 
     const own = await confirmedCertificate(net, own_channels_job_id, end, options.signal);
     const proof = `{"format":"lethe-case-certificate-1","user":${text},"own_channels":${own}}\n`;
-    return { ...jobOf(begun), certificate: proof, own_channels_job_id };
+    erasure = { ...jobOf(begun), certificate: proof, own_channels_job_id };
+    if (!(await hasOwnChannel(net, selectorMembers(users, options), options.signal))) return erasure;
   } catch (error) {
     if (error instanceof Held || error instanceof Incomplete) throw error;
     if (!(error instanceof LetheError) && !options.signal?.aborted) throw error;
@@ -298,4 +327,5 @@ export async function erase(net: Transport, users: Users, options: EraseOptions,
     const problem = error instanceof LetheError ? error.problem : problemOf("aborted", "the call was aborted");
     throw Object.assign(new OutcomeUnknown(problem), { jobId: id, salt });
   }
+  throw Object.assign(new Conflict(problemOf("incomplete", OWN_CHANNEL_LEFT, 409)), { erasure });
 }
