@@ -107,7 +107,7 @@ def check_all(url, client_class, finish):
         client = client_of()
         port = ask(client, "/a").split()[0]
         assert ask(client, "/ä b") == f"{port} /%C3%A4%20b", "the connection is used again"
-        assert ask(client_of(url + "/root"), "/a").endswith(" /root/a")
+        assert ask(client_of(url + "/base"), "/a").endswith(" /base/a")
         assert ask(client, "/gzip") == LARGE
         assert ask(client, "/taken", LARGE) == str(len(LARGE) + 2)
         with unittest.mock.patch("lethe.sockets.CONTINUE_TIME", 0.01):
