@@ -34,7 +34,8 @@ type Options struct {
 	// TLS has your own certificate authority, or a certificate of the client.
 	TLS *tls.Config
 	// Transport replaces the client's own, which ignores $http_proxy. It must end a request when its context ends, and
-	// must not repeat a write by itself. It cannot be combined with TLS.
+	// must not repeat a write by itself. It cannot be combined with TLS. Set its ExpectContinueTimeout, as
+	// http.DefaultTransport does: otherwise the refusal of a large write can be lost, and its outcome is then unknown.
 	Transport http.RoundTripper
 	// Logger gets a record at the level Info for each retry.
 	Logger *slog.Logger
@@ -59,6 +60,7 @@ type Client struct {
 const (
 	maxIdleConnections = 256              // to each node
 	idleTime           = 90 * time.Second // less than that after which a node closes a connection
+	continueTime       = time.Second      // after which a body is sent anyway, because a proxy may not answer "Expect"
 )
 
 var serverURL = regexp.MustCompile(`^https?://([\w.-]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?(/[^\s?#]*)?$`)
@@ -111,12 +113,13 @@ func newTransport(timeout time.Duration, config *tls.Config) *http.Transport {
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
 	return &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: timeout}).DialContext,
-		TLSClientConfig:     config.Clone(),
-		TLSHandshakeTimeout: timeout,
-		MaxIdleConnsPerHost: maxIdleConnections,
-		IdleConnTimeout:     idleTime,
-		Protocols:           &protocols,
+		DialContext:           (&net.Dialer{Timeout: timeout}).DialContext,
+		TLSClientConfig:       config.Clone(),
+		TLSHandshakeTimeout:   timeout,
+		ExpectContinueTimeout: min(continueTime, timeout/2),
+		MaxIdleConnsPerHost:   maxIdleConnections,
+		IdleConnTimeout:       idleTime,
+		Protocols:             &protocols,
 	}
 }
 

@@ -369,6 +369,39 @@ func TestAnAnswerWhoseContextEnds(t *testing.T) {
 	}
 }
 
+// A node refuses a wrong token before it reads the body, and closes the connection. That can destroy its reply.
+func TestALargeBodyWaitsForTheNode(t *testing.T) {
+	received := make(chan int64, 1)
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/denied":
+			connection, rest, _ := http.NewResponseController(w).Hijack()
+			defer connection.Close()
+			io.WriteString(connection, "HTTP/1.1 401 No\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+			size, _ := io.Copy(io.Discard, rest)
+			received <- size
+		case r.URL.Path == "/never", r.URL.Path == "/old-proxy" && r.Header.Get("Expect") != "":
+			w.WriteHeader(http.StatusExpectationFailed)
+		default:
+			io.Copy(io.Discard, r.Body)
+		}
+	}))
+	defer node.Close()
+	c := clientOf(t, node.URL, &Options{RetryFor: -1})
+	post := func(path string) error {
+		return errorOf(c.Do(t.Context(), Request{Method: http.MethodPost, Path: path, Body: make([]byte, 1<<20)}))
+	}
+
+	wantError(t, post("/denied"), ErrDenied)
+	if size := <-received; size > 0 {
+		t.Errorf("the client has sent %d bytes", size)
+	}
+	if err := errors.Join(post("/"), post("/old-proxy")); err != nil {
+		t.Error(err)
+	}
+	wantError(t, post("/never"), ErrInvalid)
+}
+
 func TestParseDuration(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{"30d": 30 * day, "1d12h": 36 * time.Hour, "1s": time.Second} {

@@ -164,10 +164,14 @@ func (a *attempts) attempt(ctx context.Context, node int, r *request, body []byt
 	if node != a.node { // the address of a leader may have passed to another cluster, which then refuses
 		out.Header["Lethe-Cluster"] = []string{w.cluster}
 	}
+	var reply *http.Response
 	if len(body) > longBodyBytes {
-		out.Body = &lively{out.Body, timer, limit}
+		reply, err = c.sendLong(out, func() io.ReadCloser {
+			return &lively{io.NopCloser(bytes.NewReader(body)), timer, limit}
+		})
+	} else {
+		reply, err = c.transport.RoundTrip(out)
 	}
-	reply, err := c.transport.RoundTrip(out)
 	if err != nil {
 		return noReply(err)
 	}
@@ -183,6 +187,21 @@ func (a *attempts) attempt(ctx context.Context, node int, r *request, body []byt
 		return noReply(err)
 	}
 	return nil
+}
+
+// sendLong asks before it sends the body. A node that refuses the token closes the connection at once, and a body that
+// is on its way would turn that refusal into a lost reply.
+func (c *Client) sendLong(out *http.Request, newBody func() io.ReadCloser) (*http.Response, error) {
+	asking := out.Clone(out.Context())
+	asking.Header.Set("Expect", "100-continue")
+	asking.Body = newBody()
+	reply, err := c.transport.RoundTrip(asking)
+	if err != nil || reply.StatusCode != http.StatusExpectationFailed {
+		return reply, err
+	}
+	reply.Body.Close() // a proxy refuses that header
+	out.Body = newBody()
+	return c.transport.RoundTrip(out)
 }
 
 // errorIn returns the refusal or the failure in a reply.
