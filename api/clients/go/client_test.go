@@ -17,6 +17,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -400,6 +401,46 @@ func TestALargeBodyWaitsForTheNode(t *testing.T) {
 		t.Error(err)
 	}
 	wantError(t, post("/never"), ErrInvalid)
+}
+
+func TestAnErasureThatLeavesAnOwnChannel(t *testing.T) {
+	const denied, down = "403", "503"
+	for _, one := range []struct {
+		list, dryRun string
+		want         error
+	}{
+		{`{"more":false,"channels":[]}`, "", nil},
+		{`{"more":false,"channels":[{"channel_type":2,"channel_id":"ann/1"}]}`, "", ErrConflict},
+		{down, "", ErrOutcomeUnknown},
+		{denied, `{"own_channels":{"channel_count":0}}`, nil},
+		{denied, `{"own_channels":{"channel_count":1}}`, ErrConflict},
+		{denied, `{}`, ErrOutcomeUnknown},
+	} {
+		c := clientOf(t, "node.test", &Options{RetryFor: -1, Transport: transportFunc(
+			func(r *http.Request) (*http.Response, error) {
+				reply := `{"id":"job-1","own_channels_job_id":"job-2","state":"done","signature":"a"}`
+				if r.URL.Path == "/v1/channels" {
+					reply = one.list
+				} else if r.Body != nil {
+					if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), `"dry_run":true`) {
+						reply = one.dryRun
+					}
+				}
+				if status, err := strconv.Atoi(reply); err == nil {
+					return &http.Response{StatusCode: status, Body: http.NoBody}, nil
+				}
+				return replying(reply), nil
+			},
+		)})
+		erasure, err := c.Erase(t.Context(), FromUser("ann").WithOwnPrefix("2/ann/"), nil)
+		wantError(t, err, one.want)
+		switch problem := problemOf(err); {
+		case one.want == ErrOutcomeUnknown && problem.Salt == "",
+			one.want != ErrOutcomeUnknown && (erasure.Certificate == nil || erasure.Salt == ""),
+			one.want == ErrConflict && problem.Code != "incomplete":
+			t.Errorf("%v: got %v, %#v", one, erasure, err)
+		}
+	}
 }
 
 func TestParseDuration(t *testing.T) {

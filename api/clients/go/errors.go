@@ -17,7 +17,8 @@ var (
 	ErrDenied = errors.New("denied")
 	// ErrNotFound: the object does not exist, or was deleted (404, 410).
 	ErrNotFound = errors.New("not found")
-	// ErrConflict: the channel or the message has changed, or a certificate is not ready (409, 412).
+	// ErrConflict: the channel or the message has changed, or a certificate is not ready (409, 412). With the code
+	// "incomplete", Erase has finished, but an own channel is left.
 	ErrConflict = errors.New("conflict")
 	// ErrAlreadyDeleted: the ClientMsgNo of a send belongs to a message that was deleted, so it was not stored again.
 	// The other messages of a batch are stored. It is a kind of ErrConflict.

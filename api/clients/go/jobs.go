@@ -112,6 +112,10 @@ func (c *Client) StartDelete(ctx context.Context, selector Selector, options *Jo
 //
 // When the wait or the context ends, it fails with [ErrOutcomeUnknown], and the erasure goes on. It fails with
 // [ErrHeld] if a legal hold keeps some messages, and with [ErrIncomplete] if a job is cancelled.
+//
+// If an own channel is left at the end, for example because someone wrote to it meanwhile, it fails with [ErrConflict]
+// and the code "incomplete". It then also returns the result, for what was erased. Keep that, stop the writer, and
+// erase again without a Salt. With a token that may not read, it notices only the own channels that have messages.
 func (c *Client) Erase(ctx context.Context, selector Selector, options *EraseOptions) (Erasure, error) {
 	o := orZero(options)
 	salt, end := keyOr(o.Salt), time.Now().Add(cmp.Or(o.Wait, time.Hour))
@@ -131,7 +135,15 @@ func (c *Client) Erase(ctx context.Context, selector Selector, options *EraseOpt
 		const format = `{"format":"lethe-case-certificate-1","user":%s,"own_channels":%s}` + "\n"
 		erasure.Certificate = fmt.Appendf(nil, format, erasure.Certificate, own)
 	}
+	isLeft := false
+	if err == nil && erasure.OwnChannelsJobID != "" {
+		isLeft, err = c.hasOwnChannel(ctx, selector.wire)
+	}
 	switch {
+	case err == nil && isLeft:
+		const detail = "an own channel is still there, for example because someone wrote to it after the erasure " +
+			"began: stop that writer, and erase again without a salt"
+		return erasure, &Error{kind: ErrConflict, Status: http.StatusConflict, Code: "incomplete", Detail: detail}
 	case err == nil:
 		return erasure, nil
 	case errors.Is(err, ErrHeld), errors.Is(err, ErrIncomplete):
@@ -140,6 +152,27 @@ func (c *Client) Erase(ctx context.Context, selector Selector, options *EraseOpt
 	unknown := problemOf(err).as(ErrOutcomeUnknown) // the detail of a conflict says what is open
 	unknown.JobID, unknown.Salt = erasure.JobID, salt
 	return Erasure{}, unknown
+}
+
+// hasOwnChannel also finds a channel of which only the name is left, unless the token may not list channels.
+func (c *Client) hasOwnChannel(ctx context.Context, selector wireSelector) (bool, error) {
+	prefix := filter{selector.OwnChannelType, selector.OwnPrefix}.prefix()
+	left, err := c.Channels(prefix, &ChannelsOptions{Limit: 1}).Collect(ctx)
+	if !errors.Is(err, ErrDenied) {
+		return len(left) > 0, err
+	}
+
+	body := struct {
+		wireSelector
+		DryRun bool `json:"dry_run"`
+	}{selector, true}
+	type reply struct {
+		Own *PartCounts `json:"own_channels"`
+	}
+	r := post("/v1/messages:delete", &body)
+	r.silence = scanTime
+	counts, err := c.fetch(ctx, r, nil, func(w *reply) bool { return w.Own != nil })
+	return orZero(counts.Own).ChannelCount > 0, err
 }
 
 // confirmedCertificate returns one in which no consumer is pending. The node itself waits only for nodes and backups.
