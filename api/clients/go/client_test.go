@@ -5,6 +5,7 @@ package lethe
 // What only Go has: contexts, goroutines, zero values. The rules of all clients are tested in tests/system/clients.
 
 import (
+	"cmp"
 	"context"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
@@ -441,6 +442,63 @@ func TestAnErasureThatLeavesAnOwnChannel(t *testing.T) {
 			t.Errorf("%v: got %v, %#v", one, erasure, err)
 		}
 	}
+}
+
+// No single call lasts long enough to notice that the node hangs.
+func TestShortDeadlinesLeaveANodeThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var hung string
+		c := clientOf(t, "a.test,b.test", &Options{Transport: transportFunc(
+			func(r *http.Request) (*http.Response, error) {
+				if hung = cmp.Or(hung, r.Host); r.Host == hung {
+					return silent(r)
+				}
+				return replying(`{"message_seq":1}`), nil
+			},
+		)})
+		failures := 0
+		for range 10 {
+			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+			if _, err := c.Send(ctx, "2/a", "ann", Text("a"), nil); err != nil {
+				failures++
+			}
+			cancel()
+		}
+		if failures != 3 {
+			t.Errorf("%d calls have failed", failures)
+		}
+	})
+}
+
+func TestEndedCallsDoNotLeaveANodeThatWorks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clientOf(t, "a.test,b.test", &Options{Transport: transportFunc(
+			func(r *http.Request) (*http.Response, error) {
+				if r.URL.Path == "/fast" {
+					return replying("{}"), nil
+				}
+				return silent(r)
+			},
+		)})
+		home := c.leaders.begin()
+		call := func(r *request, deadline time.Duration) {
+			ctx, cancel := context.WithTimeout(t.Context(), deadline)
+			defer cancel()
+			c.fetch(ctx, r, nil, func(*struct{}) bool { return true })
+			if c.leaders.begin() != home {
+				t.Error("it has left the node after ", r.path)
+			}
+		}
+		call(&request{path: "/tail", wait: maxWait}, 10*time.Second)
+		for range 3 {
+			var calls sync.WaitGroup
+			for range 10 {
+				calls.Go(func() { call(get("/slow", ""), watchAfter*2/3) })
+			}
+			calls.Wait()
+			call(get("/fast", ""), time.Second)
+		}
+	})
 }
 
 func TestParseDuration(t *testing.T) {

@@ -46,6 +46,10 @@ type nodeState struct {
 	silentUntil  time.Time
 	searchedAt   time.Time
 	searchPause  time.Duration
+
+	// How long abandoned attempts have waited since the node last served a call, counted up to waitedUntil.
+	waited      time.Duration
+	waitedUntil time.Time
 }
 
 func (n *nodeState) avoid(d time.Duration) {
@@ -161,6 +165,9 @@ func (l *leaders) learn(node int, r route, reply *http.Response) {
 	leader, count := numberIn(reply.Header, "Lethe-Leader"), numberIn(reply.Header, "Lethe-Slot-Count")
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if reply.StatusCode < 500 {
+		l.nodes[node].waited, l.nodes[node].waitedUntil = 0, time.Now()
+	}
 	if !l.identify(node, reply) || l.nodes[node].isDegraded {
 		return
 	}
@@ -228,6 +235,28 @@ func (l *leaders) search(home int) (nodes []int) {
 		}
 	}
 	return nodes
+}
+
+// abandoned takes an attempt whose context has ended, and whose reply was due from the given time on. Calls with short
+// deadlines never reach a timeout. So their waits add up, and later calls leave a node that serves none of them.
+func (l *leaders) abandoned(node int, dueAt time.Time) {
+	l.mu.Lock()
+	n := &l.nodes[node]
+	if more := min(time.Since(dueAt), time.Since(n.waitedUntil)); more > 0 {
+		n.waited, n.waitedUntil = n.waited+more, time.Now()
+	}
+	isSilent, isHome := n.waited >= watchAfter, node == l.home
+	if isSilent {
+		n.waited = 0
+	}
+	l.mu.Unlock()
+
+	if isSilent {
+		l.failed(node, "no_reply", watchAfter)
+		if isHome {
+			l.leave(node)
+		}
+	}
 }
 
 // failed avoids the node. If it was silent, it must also answer a search before a hint leads to it again.

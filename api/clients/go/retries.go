@@ -145,7 +145,8 @@ func (a *attempts) call(ctx context.Context, r *request) error {
 			return err
 		}
 		a.note(f)
-		if ctx.Err() != nil { // that is not the fault of the node
+		if ctx.Err() != nil {
+			c.leaders.abandoned(node, begun.Add(max(r.wait, 0)))
 			return a.giveUp(ended(ctx))
 		}
 
