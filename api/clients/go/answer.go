@@ -63,16 +63,20 @@ func (c *Client) StreamAnswer(
 
 // run only collects the text. Another goroutine writes it, and so goes on while the source is silent.
 func (w *writer) run(ctx context.Context, pieces iter.Seq2[string, error], payload func(string) Payload) (Sent, error) {
+	ctx, stop := w.client.untilClosed(ctx)
+	defer stop()
 	work, cancel := withGrace(ctx)
 	defer cancel()
-	if err := w.renew(work, ""); err != nil {
-		return Sent{}, w.abandon(work, err)
+	release, err := w.begin(work)
+	if err != nil {
+		return Sent{}, err
 	}
 
 	var sent Sent
 	var failure error
 	final, done := make(chan Payload, 1), make(chan struct{})
 	go func() {
+		defer release()
 		defer close(done)
 		sent, failure = w.complete(ctx, work, final)
 	}()
@@ -91,6 +95,27 @@ func (w *writer) run(ctx context.Context, pieces iter.Seq2[string, error], paylo
 		return Sent{}, err
 	}
 	return sent, failure
+}
+
+// begin writes the first piece. Close then waits for release, and the writer's requests go on until work ends.
+func (w *writer) begin(work context.Context) (release func(), err error) {
+	c := w.client
+	c.writers.RLock()
+	defer func() {
+		if release == nil {
+			c.writers.RUnlock()
+		}
+	}()
+	if c.life.Err() != nil {
+		return nil, ended(c.life)
+	}
+	lasting := *c
+	lasting.life = work
+	w.client = &lasting
+	if err := w.renew(work, ""); err != nil {
+		return nil, w.abandon(work, err)
+	}
+	return c.writers.RUnlock, nil
 }
 
 // withGrace returns a context that ends later, so that a request on its way gets its reply, and the writer cleans up.

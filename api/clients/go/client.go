@@ -51,7 +51,8 @@ type Client struct {
 	own           *http.Transport // nil if the transport is the caller's
 	logger        *slog.Logger
 	leaders       *leaders
-	feeds         sync.Map // for each consumer, a channel that is full while Feed runs
+	feeds         *sync.Map     // for each consumer, a channel that is full while Feed runs
+	writers       *sync.RWMutex // each writer of an answer holds it for reading, so that Close can wait for all
 
 	life context.Context // ends with Close
 	end  context.CancelCauseFunc
@@ -75,6 +76,8 @@ func New(servers string, options *Options) (*Client, error) {
 		retryFor:  max(cmp.Or(o.RetryFor, 30*time.Second), 0),
 		transport: o.Transport,
 		logger:    cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
+		feeds:     new(sync.Map),
+		writers:   new(sync.RWMutex),
 	}
 	for server := range strings.SplitSeq(servers, ",") {
 		server = strings.TrimRight(strings.TrimSpace(server), "/")
@@ -125,8 +128,12 @@ func newTransport(timeout time.Duration, config *tls.Config) *http.Transport {
 
 // Close ends the streams that wait for changes, and closes the idle connections. Other requests that are on their way
 // get their replies. All later ones fail with [ErrClosed]. It always returns nil.
+//
+// It also stops each [Client.StreamAnswer], and waits up to five seconds until their pieces are deleted.
 func (c *Client) Close() error {
 	c.end(ErrClosed)
+	c.writers.Lock()
+	defer c.writers.Unlock()
 	if c.own != nil {
 		c.own.CloseIdleConnections()
 	}

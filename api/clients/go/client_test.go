@@ -501,6 +501,27 @@ func TestEndedCallsDoNotLeaveANodeThatWorks(t *testing.T) {
 	})
 }
 
+// Pieces that stay would keep the next process from writing the answer, until they expire.
+func TestCloseRemovesThePiecesOfAnAnswer(t *testing.T) {
+	c, channel := atNode(t)
+	other, _ := atNode(t)
+	question, err := c.Send(t.Context(), channel, "ann", Text("why?"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	answer := Answer{Channel: channel, QuestionSeq: question.Seq, FromUID: "bot"}
+	source := func(yield func(string, error) bool) {
+		yield("half", nil)
+		c.Close()
+		if left, err := other.History(channel, nil).Collect(t.Context()); len(left) != 1 {
+			t.Errorf("got %v, %v", left, err)
+		}
+	}
+	for range 2 { // the second call begins after Close
+		wantError(t, errorOf(c.StreamAnswer(t.Context(), answer, source, nil)), ErrUnavailable, ErrClosed)
+	}
+}
+
 func TestParseDuration(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{"30d": 30 * day, "1d12h": 36 * time.Hour, "1s": time.Second} {
