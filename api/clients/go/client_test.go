@@ -522,6 +522,35 @@ func TestCloseRemovesThePiecesOfAnAnswer(t *testing.T) {
 	}
 }
 
+func TestTheLastEventHasTheWholeText(t *testing.T) {
+	c, channel := atNode(t)
+	ctx := t.Context()
+	for want, payload := range map[string]func(string) Payload{
+		"Because.": Text,
+		"Be":       func(text string) Payload { return JSON([]string{text}) },
+	} {
+		question, err := c.Send(ctx, channel, "ann", Text("why?"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		answer := Answer{Channel: channel, QuestionSeq: question.Seq, FromUID: "bot"}
+		events := c.FollowAnswer(answer, nil)
+		_, err = c.StreamAnswer(ctx, answer, func(yield func(string, error) bool) {
+			yield("Be", nil)
+			for event, err := range events.All(ctx) {
+				if err != nil || event.Text == "Be" {
+					break
+				}
+			}
+			yield("cause.", nil)
+		}, &AnswerOptions{Payload: payload})
+		rest, _ := events.Collect(ctx)
+		if err != nil || len(rest) != 1 || rest[0].Text != want || "Be"+rest[0].Added != want {
+			t.Errorf("got %v, %v; want %s", rest, err, want)
+		}
+	}
+}
+
 func TestParseDuration(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{"30d": 30 * day, "1d12h": 36 * time.Hour, "1s": time.Second} {

@@ -20,11 +20,14 @@ const (
 )
 
 // An AnswerEvent is one of [Client.FollowAnswer].
+//
+// With AnswerDone, Text is that of the stored message. If its payload is not text, Text stays as in the event before,
+// and only Message has the whole answer.
 type AnswerEvent struct {
 	Kind    AnswerEventKind `json:"event"`
 	Text    string          `json:"text"`             // all of it so far
 	Added   string          `json:"added"`            // its end, which is new since the last event
-	Message Message         `json:"message,omitzero"` // of AnswerDone; it can have more text than the last event
+	Message Message         `json:"message,omitzero"` // of AnswerDone
 }
 
 // FollowOptions are those of [Client.FollowAnswer].
@@ -91,7 +94,14 @@ func (f *follower) await(ctx context.Context, end time.Time) (*AnswerEvent, erro
 // event returns nil if there is nothing to say yet.
 func (f *follower) event(ctx context.Context, isDue bool) (_ *AnswerEvent, err error) {
 	if message, found := f.find(f.ClientMsgNo); found {
-		return &AnswerEvent{Kind: AnswerDone, Message: message}, nil
+		done := &AnswerEvent{Kind: AnswerDone, Text: f.text, Message: message}
+		if message.Payload.Encoding() == EncodingText {
+			done.Text = message.Payload.String()
+		}
+		if added, hasGrown := strings.CutPrefix(done.Text, f.text); hasGrown {
+			done.Added = added
+		}
+		return done, nil
 	}
 	gone := &AnswerEvent{Kind: AnswerGone}
 	if !f.hasQuestion() {
