@@ -7,6 +7,7 @@ package lethe
 import (
 	"cmp"
 	"context"
+	jsonv1 "encoding/json"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
@@ -548,6 +549,14 @@ func TestTheLastEventHasTheWholeText(t *testing.T) {
 		if err != nil || len(rest) != 1 || rest[0].Text != want || "Be"+rest[0].Added != want {
 			t.Errorf("got %v, %v; want %s", rest, err, want)
 		}
+	}
+}
+
+// Its JSON lacks the encoding, so a task queue must not seem to keep it.
+func TestAPayloadAloneIsNotReadFromJSON(t *testing.T) {
+	var task NewMessage
+	if err := jsonv1.Unmarshal([]byte(`{"Payload":{"a":1}}`), &task); err == nil {
+		t.Errorf("got %#v", task)
 	}
 }
 

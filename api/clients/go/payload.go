@@ -73,6 +73,15 @@ func (p Payload) MarshalJSON() ([]byte, error) {
 	return []byte(wire.Payload), err
 }
 
+// UnmarshalJSON fails, because the JSON of a payload lacks its encoding. To pass one through a task queue or a cache,
+// put it into a [Message], whose JSON keeps it.
+func (p *Payload) UnmarshalJSON(data []byte) error {
+	if string(data) == "null" {
+		return nil
+	}
+	return invalid("a Payload can be read from JSON only as a part of a Message")
+}
+
 // rawJSON is the text of a JSON value. Unlike a jsontext.Value, it can become a Payload without a copy.
 type rawJSON string
 
