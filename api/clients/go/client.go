@@ -44,7 +44,7 @@ type Options struct {
 // A Client talks to the nodes of one cluster. All goroutines of a program can share it.
 type Client struct {
 	servers       []string
-	authorization string
+	authorization *string // a pointer, so that no format prints it; nil without a token
 	timeout       time.Duration
 	retryFor      time.Duration
 	transport     http.RoundTripper
@@ -99,7 +99,7 @@ func New(servers string, options *Options) (*Client, error) {
 		return nil, invalid("give TLS or Transport, not both")
 	}
 	if o.Token != "" {
-		c.authorization = "Bearer " + o.Token
+		c.authorization = new("Bearer " + o.Token)
 	}
 	if c.transport == nil {
 		c.own = newTransport(c.timeout, o.TLS)

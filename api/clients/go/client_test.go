@@ -560,6 +560,13 @@ func TestAPayloadAloneIsNotReadFromJSON(t *testing.T) {
 	}
 }
 
+func TestAClientPrintsNoToken(t *testing.T) {
+	c := clientOf(t, "node.test", &Options{Token: "secret"})
+	if text := fmt.Sprintf("%v %+v %#v", c, c, c); strings.Contains(text, "secret") {
+		t.Error(text)
+	}
+}
+
 func TestParseDuration(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{"30d": 30 * day, "1d12h": 36 * time.Hour, "1s": time.Second} {

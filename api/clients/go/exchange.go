@@ -98,8 +98,8 @@ func (c *Client) newRequest(ctx context.Context, node int, r *request, body []by
 	if err != nil {
 		return nil, invalid("the method or the path is not valid in HTTP")
 	}
-	if c.authorization != "" {
-		out.Header["Authorization"] = []string{c.authorization}
+	if c.authorization != nil {
+		out.Header["Authorization"] = []string{*c.authorization}
 	}
 	if body != nil {
 		out.Header["Content-Type"] = []string{"application/json"}
