@@ -124,9 +124,14 @@ func replyOf(err error, result any) object {
 			kind = one.name
 		}
 	}
+	var erasure any
+	if problem.Code == "incomplete" && kind == "Conflict" {
+		erasure = result
+	}
 	return object{
 		"error": []string{kind, problem.Code}, "text": err.Error(), "problem": with(problem, object{"results": result}),
 		"retry_key": orNull(problem.RetryKey), "job_id": orNull(problem.JobID), "salt": orNull(problem.Salt),
+		"erasure": erasure,
 	}
 }
 
