@@ -41,7 +41,8 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// A Client talks to the nodes of one cluster. All goroutines of a program can share it.
+// A Client talks to the nodes of one cluster. It keeps connections open, so make one for the whole program. All
+// goroutines can share it.
 type Client struct {
 	servers       []string
 	authorization *string // a pointer, so that no format prints it; nil without a token

@@ -17,7 +17,7 @@ import (
 type SendOptions struct {
 	ClientMsgNo string        // the retry key; by default a random one
 	TTL         time.Duration // the message is deleted after this time, which must be whole seconds
-	Timestamp   time.Time     // the original time of the message
+	Timestamp   time.Time     // the original time of the message; not before that of the channel's last one
 
 	ExpectedLastSeq *int64  // a condition: the last seq of the channel
 	IfMatch         *string // a condition: the ETag of the channel

@@ -80,8 +80,8 @@ func (s *Stream[T]) fill(ctx context.Context) (hasItem bool, err error) {
 	}
 }
 
-// Position is that of a [Client.History] after its last message. A [Client.Tail] or a [Client.Sync] from there has all
-// later messages, edits and deletes.
+// Position is that of a [Client.History] that you have read to its end. A [Client.Tail] or a [Client.Sync] from there
+// has all later messages, edits and deletes. After a break or an error, it can be past messages that you have not seen.
 func (s *Stream[T]) Position() string { return s.position }
 
 // UnmatchedFromUIDs are those of a [Client.Export] after its last message, as in [Counts].
