@@ -9,13 +9,14 @@ import os
 import queue
 import secrets
 import tempfile
+import threading
 import types
 import urllib.parse
 
 from tests.lib import LETHED, PATIENCE, Daemon, check, equal, retry, run, wait_until
 from tests.lib.search import find, read_files
 
-from .drivers import BrowserDriver, Handler, for_each, lost, proxied, refusal, serving
+from .drivers import BrowserDriver, Handler, also_in_a_browser, for_each, lost, proxied, refusal, serving
 
 END, FAIL = None, False
 DELETED = ["Conflict", "answer_deleted"]
@@ -141,6 +142,7 @@ def after(step):
     return fault
 
 
+@also_in_a_browser
 def test_pieces_become_one_message(nodes, call):
     talk = Talk(nodes, call, "one")
     with talk.answering() as say:
@@ -172,6 +174,7 @@ def test_pieces_become_one_message(nodes, call):
     equal(talk.payloads(), ["why?", "Or else"])
 
 
+@also_in_a_browser
 def test_a_source_that_fails_leaves_nothing(nodes, call):
     talk = Talk(nodes, call, "fails")
     with talk.answering() as say:
@@ -188,6 +191,7 @@ def test_a_source_that_fails_leaves_nothing(nodes, call):
         equal(talk.payloads(), ["why?", "half \U0001f600 and \ufffd alone \ufffd"])
 
 
+@also_in_a_browser
 def test_a_reader_gets_the_text_so_far_and_then_each_piece(nodes, call):
     talk = Talk(nodes, call, "reader")
     equal(talk.follow(wait=0), ["gone"])
@@ -210,6 +214,7 @@ def test_a_reader_gets_the_text_so_far_and_then_each_piece(nodes, call):
     equal(talk.follow_through(*steps), ["ab", "abc", "abcd", "abcde"])
 
 
+@also_in_a_browser
 def test_a_reader_learns_of_deletes(nodes, call):
     for name, place in ("question", 0), ("middle", 2), ("last", 3):
         talk = Talk(nodes, call, name)
@@ -236,6 +241,7 @@ def test_a_delete_ends_the_answer(nodes, call):
     equal((talk.answer("late"), call("channel", talk.channel)["last_seq"]), (DELETED, last_seq))
 
 
+@also_in_a_browser
 def test_a_delete_overtakes_a_request(nodes, call):
     """The request is refused, although the channel is not empty."""
     for name, condition in ("piece", lambda *request: has_text(request[2], "secret")), ("end", is_answer):
@@ -266,32 +272,42 @@ def test_what_an_erasure_has_not_selected_is_erased_too(nodes, call):
     equal((talk.payloads(), [one["erase"] for one in call("deletes", talk.channel)]), ([], [True, True]))
 
 
-def test_a_writer_that_goes_on_after_the_certificate(nodes, call):
-    """It sends no text, also as a retry. Even a refused request would be on the disks."""
-    secret = secrets.token_hex(12)
+def a_writer_that_goes_on_after_the_certificate(nodes, drivers):
+    """It sends no text, also as a retry. Even a refused request would be on the disks.
 
-    def erase():
-        jobs = talk.start_erasure()
-        for job in jobs["id"], jobs["own_channels_job_id"]:
-            retry(lambda: talk.node.ask("GET", f"/v1/jobs/{job}/certificate?wait=5s", expect=200), 120, "the erasure")
+    A search reads all files of the nodes, so the clients share one before their erasures, and one after them."""
+    talks = {call: Talk(nodes, call, "certified") for call in drivers}
+    texts = {call: secrets.token_hex(12) for call in drivers}
+    wanted = {text: [text.encode()] for call in drivers for text in (texts[call], talks[call].id)}
 
     def found():
-        return find(read_files(nodes.directory), {text: [text.encode()] for text in (secret, talk.id)})
+        return retry(lambda: [find(read_files(nodes.directory), wanted)], PATIENCE, "the search")[0]
 
-    def refused_during_the_erasure(_forward):
-        erase()
-        return refusal(503, "no_leader")(None)
+    all_have_written = threading.Barrier(len(drivers), lambda: equal(set(found()), set(wanted), "before the erasure"))
 
-    talk = Talk(nodes, call, "certified")
-    with proxied(nodes, call, fault_for=once(is_answer, refused_during_the_erasure)), talk.answering() as say:
-        say(secret)
-        talk.grows_to(secret)
-        equal(len(retry(found, PATIENCE, "the search finds the text before the erasure")), 2)
-    equal(talk.outcome, DELETED)
-    equal(talk.answer(secret), DELETED)
-    equal((call("channels", talk.channel), retry(lambda: [found()], PATIENCE, "the search")), ([], [{}]))
+    def write(_nodes, call):
+        talk, secret = talks[call], texts[call]
+
+        def refused_during_the_erasure(_forward):
+            jobs = talk.start_erasure()
+            for job in jobs["id"], jobs["own_channels_job_id"]:
+                path = f"/v1/jobs/{job}/certificate?wait=5s"
+                retry(lambda: talk.node.ask("GET", path, expect=200), 120, "the erasure")
+            return refusal(503, "no_leader")(None)
+
+        with proxied(nodes, call, fault_for=once(is_answer, refused_during_the_erasure)), talk.answering() as say:
+            say(secret)
+            talk.grows_to(secret)
+            all_have_written.wait(2 * PATIENCE)
+        equal(talk.outcome, DELETED)
+        equal(talk.answer(secret), DELETED)
+        equal(call("channels", talk.channel), [])
+
+    for_each(write, nodes, drivers)
+    equal(found(), {})
 
 
+@also_in_a_browser
 def test_lost_replies_store_nothing_twice(nodes, call):
     talk, seen = Talk(nodes, call, "lost"), set()
 
@@ -336,6 +352,7 @@ def test_pieces_last_as_long_as_their_writer(nodes, call):
     equal(talk.payloads(), ["why?", "b"])
 
 
+@also_in_a_browser
 def test_anyone_can_finish_an_answer(nodes, call):
     talk = Talk(nodes, call, "stopped")
     with talk.answering() as say:

@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
 import threading
 import types
 
@@ -123,10 +124,10 @@ class BrowserDriver(Driver):
 
     def __init__(self, stack, port):
         super().__init__("chromium", "typescript")
-        source = os.path.join(COMPILED, "page.js")
-        with open(source, "w", encoding="utf-8") as file:
-            file.write(PAGE_PROGRAM)
-        page = f"<script>{run(['esbuild', source, '--bundle', '--minify'])[1]}</script>".encode()
+        with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="lethe-", suffix=".js") as source:
+            source.write(PAGE_PROGRAM)
+            source.flush()
+            page = f"<script>{run(['esbuild', source.name, '--bundle', '--minify'])[1]}</script>".encode()
 
         class Page(Handler):
             def do_GET(self):
@@ -139,6 +140,12 @@ class BrowserDriver(Driver):
 
     def exchange(self, line):
         return self.browser.run("return drive(arguments[0])", line)
+
+
+def also_in_a_browser(test):
+    """Marks a test of answers or leaders that depends on what a browser does: its fetch, its timers or CORS."""
+    test.is_for_browsers = True
+    return test
 
 
 def for_each(test, nodes, drivers):

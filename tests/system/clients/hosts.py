@@ -204,6 +204,9 @@ def test_a_store_that_has_not_finished_confirms_nothing():
         def commit(self, _cursor):
             pass
 
+        def forget(self, *_):  # other tests have forgotten channels
+            pass
+
     async def coroutine(*_):
         pass
 

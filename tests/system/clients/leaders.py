@@ -13,7 +13,7 @@ import zlib
 
 from tests.lib import LETHECTL, LETHED, PATIENCE, STEADY, TemporaryCluster, check, equal, run, seconds_until, wait_until
 
-from .drivers import Handler, for_each, refusal, serving
+from .drivers import Handler, also_in_a_browser, for_each, refusal, serving
 from .suite import payloads
 
 SLOTS = 4
@@ -108,6 +108,7 @@ def count_forwarded(nodes, drivers, leaders, rounds):
     return sum(count for (node, route), count in new.items() if node != leader_of[route]), sum(new.values())
 
 
+@also_in_a_browser
 def test_few_requests_are_forwarded(nodes, drivers):
     """The clients are counted together. One that ignored hints, or whose children did, would exceed the limit alone."""
 
@@ -222,7 +223,7 @@ def behind_fronts(test, choose=one_of_each_language):
 
 def everywhere_behind_fronts(test):
     """For the rules that depend on how a place waits and aborts."""
-    return behind_fronts(test, list)
+    return also_in_a_browser(behind_fronts(test, list))
 
 
 @behind_fronts
@@ -444,6 +445,7 @@ def test_an_answer_looks_again_after_a_failure_at_the_leader(nodes, call, fronts
     equal(nodes_of_sends(deletes=True), ([2], ["Conflict", "answer_deleted"]))
 
 
+@also_in_a_browser
 @behind_fronts
 def test_a_retry_passes_over_a_silent_leader(nodes, call, fronts, room):
     def spoil(node, method, forward):
@@ -466,6 +468,7 @@ def degrading(*degraded):
     return spoil
 
 
+@also_in_a_browser
 @behind_fronts
 def test_a_degraded_home_is_left(nodes, call, fronts, room):
     connect(nodes, call, fronts.addresses)
@@ -540,10 +543,12 @@ def test_a_killed_leader_and_the_return_to_it(nodes, drivers):
     return note
 
 
+@also_in_a_browser
 def test_a_frozen_leader(nodes, drivers):
     return send_without_leader(nodes, drivers, "frozen", nodes.node(2).pause, nodes.node(2).resume)
 
 
+@also_in_a_browser
 def test_a_frozen_home(nodes, drivers):
     """Node 1 does not lead the room. It is also the first server of lethectl, whose send cannot be repeated."""
 

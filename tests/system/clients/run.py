@@ -3,8 +3,11 @@
 
 The arguments select the tests whose name contains one of them, such as `typescript` or `erasure`.
 PLACES selects where the clients run, as in PLACES=fork,node. FULL=1 adds the packages, the place
-`plain`, whose code the others run too, and more forks, kills and pauses."""
+`plain`, whose code the others run too, and more forks, kills and pauses. It also repeats in Chromium the tests of
+answers and leaders that do not depend on a browser."""
+import concurrent.futures
 import contextlib
+import multiprocessing
 import os
 import shutil
 import sys
@@ -80,16 +83,38 @@ def find_places(runner):
     return python + typescript + (["go"] if has_go else [])
 
 
-def tests_of(nodes, drivers):
-    """Returns {name: (test, arguments ...)}. The last two leave the cluster changed."""
+def drivers_for(test, drivers):
+    """Returns those that run a test of answers or leaders. Node runs the same code as a browser."""
+    is_everywhere = IS_FULL or hasattr(test, "is_for_browsers")
+    return [call for call in drivers if is_everywhere or not isinstance(call, BrowserDriver)]
+
+
+def programs_of(nodes, drivers):
+    """Returns the tests that are programs with clients and channels of their own, and so can run at the same time."""
     tests = {}
+    if any(call.is_python for call in drivers):
+        tests["python: hosts"] = (python_hosts, nodes)
+        tests["python: sockets"] = (python_sockets,)
+        tests["python: sizes"] = (python_sizes, nodes)
+    if any(call.name == "node" for call in drivers):
+        tests["typescript: hosts"] = (typescript_hosts, nodes)
+        tests["typescript: sizes"] = (typescript_sizes, nodes)
+    return tests
+
+
+def tests_of(nodes, drivers):
+    """Returns {name: (test, arguments ...)}.
+
+    The first one searches all files of the nodes, which is fast only while they are few. For a similar reason, the
+    tests that write much data come later: each erasure would rewrite it."""
+    tests = {}
+    search = answers.a_writer_that_goes_on_after_the_certificate
+    if able := drivers_for(search, drivers):
+        tests["answers: a writer that goes on after the certificate"] = (search, nodes, able)
     if any(call.is_python for call in drivers):
         if IS_FULL:
             tests["python: package"] = (packages.python_package, nodes)
         tests["python: the cache of the README"] = (packages.python_cache, nodes)
-        tests["python: hosts"] = (python_hosts, nodes)
-        tests["python: sockets"] = (python_sockets,)
-        tests["python: sizes"] = (python_sizes, nodes)
     if typescript := [call for call in drivers if call.language == "typescript"]:
         if IS_FULL:
             tests["typescript: package"] = (packages.typescript_package, nodes)
@@ -97,8 +122,6 @@ def tests_of(nodes, drivers):
         for call in typescript:
             if isinstance(call, BrowserDriver):
                 tests["typescript: the cache of the README"] = (packages.typescript_cache, nodes, call.browser)
-        tests["typescript: hosts"] = (typescript_hosts, nodes)
-        tests["typescript: sizes"] = (typescript_sizes, nodes)
         tests["typescript: many open rooms"] = (for_each, suite.many_open_rooms, nodes, typescript)
     if any(call.language == "go" for call in drivers):
         tests |= {name: (test, nodes) for name, test in tests_in(vars(golang), "go: ").items()}
@@ -106,10 +129,17 @@ def tests_of(nodes, drivers):
         if able := [call for call in drivers if call.has_copies or not hasattr(test, "needs_copies")]:
             tests[f"all: {name}"] = (for_each, test, nodes, able)
     for name, test in tests_in(vars(answers)).items():
-        tests[f"answers: {name}"] = (for_each, test, nodes, drivers)
+        if able := drivers_for(test, drivers):
+            tests[f"answers: {name}"] = (for_each, test, nodes, able)
     if any(not isinstance(call, BrowserDriver) for call in drivers):
         tests["answers: a token for a prefix"] = (answers.a_token_for_a_prefix, nodes, drivers)
     tests["answers: each client follows another"] = (answers.each_client_follows_another, nodes, drivers)
+    return tests
+
+
+def last_tests_of(nodes, drivers):
+    """The last two leave the cluster changed."""
+    tests = {}
     one_of_each_language = list({call.language: call for call in drivers}.values())
     exporters = drivers if IS_FULL else one_of_each_language
     tests["all: an export of several requests"] = (for_each, suite.export_of_several_requests, nodes, exporters)
@@ -118,25 +148,58 @@ def tests_of(nodes, drivers):
     return tests
 
 
+def selected(tests, words):
+    """Returns the arguments for Runner.run."""
+    return [(name, *test) for name, test in tests.items() if not words or any(word in name for word in words)]
+
+
+@contextlib.contextmanager
+def drivers_in(places):
+    """Yields the drivers, and the flag with which nodes admit the browser's page."""
+    port = free_port()
+    with contextlib.ExitStack() as stack:
+        drivers = [BrowserDriver(stack, port) if name == "chromium" else ProcessDriver(stack, name) for name in places]
+        yield drivers, f"--http-cors-origins=http://127.0.0.1:{port}"
+
+
+def run_shared_tests(runner, places):
+    slots = f"--cluster-slot-count={suite.SLOTS}"
+    with drivers_in(places) as (drivers, origins), TemporaryCluster(slots, origins) as nodes:
+        for call in drivers:
+            call.connect(nodes.servers())
+        for test in selected(tests_of(nodes, drivers), runner.words):
+            runner.run(*test)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            list(pool.map(lambda test: runner.run(*test), selected(programs_of(nodes, drivers), runner.words)))
+        for test in selected(last_tests_of(nodes, drivers), runner.words):
+            runner.run(*test)
+
+
+def run_leader_tests(words, places, results):
+    runner, tests = Runner(words), tests_in(vars(leaders), "leaders: ")
+    with drivers_in(places) as (drivers, origins):
+        tests = {name: test for name, test in tests.items() if drivers_for(test, drivers)}
+        runner.run_all(tests, lambda: leaders.cluster(drivers, origins))
+    results.send(runner.counts)
+
+
 def main(words):
     runner = Runner(words)
     places = find_places(runner)
     if not places:
         return runner.finish()
-    page_port = free_port()
-    origins = f"--http-cors-origins=http://127.0.0.1:{page_port}"
-    with TemporaryCluster(f"--cluster-slot-count={suite.SLOTS}", origins) as nodes, contextlib.ExitStack() as stack:
-        drivers = []
-        for name in places:
-            drivers.append(BrowserDriver(stack, page_port) if name == "chromium" else ProcessDriver(stack, name))
-            drivers[-1].connect(nodes.servers())
-        print("     clients:", *places, flush=True)
-        for name, (test, *arguments) in tests_of(nodes, drivers).items():
-            if not words or any(word in name for word in words):
-                runner.run(name, test, *arguments)
+    print("     clients:", *places, flush=True)
 
-        nodes.close()
-        runner.run_all(tests_in(vars(leaders), "leaders: "), lambda: leaders.cluster(drivers, origins))
+    # Both groups mostly wait, so they run at the same time. That takes a process, because only a main thread may start
+    # nodes. It is a daemon, so that it is stopped if this one is.
+    received, sent = multiprocessing.Pipe(duplex=False)
+    fork = multiprocessing.get_context("fork")
+    child = fork.Process(target=run_leader_tests, args=(words, places, sent), daemon=True)
+    child.start()
+    sent.close()
+    run_shared_tests(runner, places)
+    runner.counts += received.recv()  # raises EOFError if the child has died
+    child.join()
     return runner.finish()
 
 
