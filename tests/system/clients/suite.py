@@ -572,8 +572,6 @@ def test_a_case_closes_when_its_consumers_have_confirmed(nodes: Any, call: Any) 
 
 def test_an_erasure_that_leaves_an_own_channel_fails(nodes, call):
     """Someone writes there after the jobs have begun."""
-    if call.language == "go":  # it does not check yet
-        return
     user = f"left-{call.name}"
     own, node = f"12/own/{user}/", nodes.node(1)
     path = "/v1/channels/12/" + urllib.parse.quote(f"own/{user}/late", safe="")
