@@ -62,13 +62,18 @@
     X(block_misses_total, "rocksdb_block_cache_misses_total", \
       "Blocks that lookups read from files, estimated from a sample.") \
     X(channel_hits_total, "channel_cache_hits_total", "Writes that found their channel in the cache.") \
-    X(channel_misses_total, "channel_cache_misses_total", "Writes that had to read their channel from RocksDB.")
+    X(channel_misses_total, "channel_cache_misses_total", "Writes that had to read their channel from RocksDB.") \
+    X(page_hits_total, "message_cache_hits_total", "Pages that the cache of the newest messages has served.") \
+    X(page_misses_total, "message_cache_misses_total", "Pages that were read from RocksDB, such as those of old history.")
 
 /* Current values, which stats.c collects. /metrics leaves out those that are NODE_UNKNOWN. */
 #define NODE_GAUGES(X) \
     X(channel_cache_bytes, "channel_cache_bytes", "Memory used by the cache of channels.") \
     X(channel_cache_limit_bytes, "channel_cache_limit_bytes", \
       "The part of storage.memory_bytes for the cache of channels.") \
+    X(message_cache_bytes, "message_cache_bytes", "Memory used by the cache of the newest messages of channels.") \
+    X(message_cache_limit_bytes, "message_cache_limit_bytes", \
+      "The part of storage.memory_bytes for the cache of the newest messages.") \
     X(submit_queue_depth, "submit_queue_depth", "Operations waiting for the node's event loop.") \
     X(open_calls, "open_calls", "Reads, writes and other operations in progress in the node.") \
     X(log_max_bytes, "raft_log_limit_bytes", \

@@ -781,6 +781,10 @@ static void fill_store_metrics(struct node *node, struct node_metrics *ret)
     ret->channel_misses_total = channels.misses;
     ret->channel_cache_bytes = channels.bytes;
     ret->channel_cache_limit_bytes = channels.limit_bytes;
+    ret->page_hits_total = channels.page_hits;
+    ret->page_misses_total = channels.page_misses;
+    ret->message_cache_bytes = channels.newest_bytes;
+    ret->message_cache_limit_bytes = channels.newest_limit_bytes;
 
     ret->disk_soft_free_bytes = TUNED(node, disk_soft_free_bytes);
 

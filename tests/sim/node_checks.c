@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/map.h"
+#include "cached.h"
 #include "memdisk_internal.h"
 #include "msg/msg.h"
 #include "node/disk/space.h"
@@ -13,7 +14,7 @@
 #include "node_witness.h"
 #include "store/record.h"
 
-enum { STATE_EVERY = 24, PAGE_LIMIT = 10000 };
+enum { STATE_EVERY = 24, CACHE_EVERY = 4, PAGE_LIMIT = 10000 };
 
 static bool pos_is_behind(struct raft_pos a, struct raft_pos b)
 {
@@ -298,6 +299,28 @@ static void check_installed(struct machine *machine, slot_id slot, uint64_t appl
     check_state(machine, slot);
 }
 
+/* I141, for `count` of the slot's channels from a random one on. The model also has the names of forgotten channels. */
+static void check_cache(struct machine *machine, slot_id slot, uint32_t count)
+{
+    struct world *world = machine->world;
+    const struct witness_slot *want = &world->sim->witness->slots[slot];
+    struct view view;
+    if (want->channels_count == 0 || machine->history->is_damaged ||
+        view_open_slot(machine->msg, slot, &view, NULL) != OK)
+        return;
+
+    struct rng rng = rng_of(world->now_us + view.applied.index + machine->id);
+    uint64_t first = rng_below(&rng, want->channels_count);
+    for (uint32_t c = 0; c < MIN(count, want->channels_count); c++) {
+        struct cached_outcome got =
+            cached_compare(&view, want->channels[(first + c) % want->channels_count].name, &rng);
+        if (got.difference != NULL)
+            world_fail(world, "I141: the cache of node %llu differs from slot %u in %s", LLU(machine->id), slot,
+                       got.difference);
+    }
+    view_close(&view);
+}
+
 static void check_applied_slot(struct machine *machine, slot_id slot)
 {
     struct world *world = machine->world;
@@ -327,6 +350,8 @@ static void check_applied_slot(struct machine *machine, slot_id slot)
     store_value_done(&value);
     if (applied.index > at->applied && !machine->history->is_damaged) /* a lost row changes the digest of its delete */
         witness_digest(world->sim->witness, machine->id, slot, applied.index, applied.digest);
+    if (applied.index > at->applied && applied.index % CACHE_EVERY == 0)
+        check_cache(machine, slot, 1);
     at->applied = applied.index;
 }
 
@@ -528,6 +553,7 @@ static void check_rows(struct machine *machine, slot_id slot)
         world_fail(world, "I11: the digest of slot %u on node %llu is not that of its rows", slot, LLU(machine->id));
     if (!check.is_consistent)
         world_fail(world, "I15: slot %u on node %llu: %s", slot, LLU(machine->id), check.inconsistency);
+    check_cache(machine, slot, UINT32_MAX);
     const struct witness_slot *want = &world->sim->witness->slots[slot];
     for (uint32_t c = 0; c < want->channels_count; c++) {
         struct arena arena;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "cached.h"
 #include "node/node.h"
 #include "node_expect.h"
 #include "node_sim.h"
@@ -361,6 +362,8 @@ enum step verb_spoil(struct world *world, const struct words *words)
         memdisk_unspoil(machine->disk);
         return STEP_NOTHING;
     }
+    if (machine->node != NULL)
+        cached_evict(machine->msg);
     machine->history->has_bad_block = true;
     note_damaged(machine);
     return STEP_OK;

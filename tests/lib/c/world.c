@@ -207,8 +207,11 @@ static enum err open_node(struct machine *machine, struct why *why)
     if (err != OK)
         return err;
     /* Tests start thousands of nodes. To clear caches of the default size would take a fifth of their time. */
-    machine->msg = msg_new(&(struct msg_options){
-        .store = machine->store, .slot_count = world->slots, .memory_bytes = 2 << 20, .recent_changes = 4096});
+    machine->msg = msg_new(&(struct msg_options){.store = machine->store,
+                                                 .slot_count = world->slots,
+                                                 .memory_bytes = 2 << 20,
+                                                 .newest_bytes = 16 << 10,
+                                                 .recent_changes = 4096});
     machine->start = world->starts;
     machine->boots++;
     machine->started_us = world->now_us;

@@ -3,6 +3,7 @@
 
 Suite *suite_aged(void);
 Suite *suite_append(void);
+Suite *suite_cache(void);
 Suite *suite_delete(void);
 Suite *suite_dedup(void);
 Suite *suite_edit(void);
@@ -30,6 +31,6 @@ Suite *suite_work(void);
 #define MEASUREMENTS , suite_install_speed, suite_speed
 #endif
 
-UNIT_MAIN(suite_aged, suite_append, suite_delete, suite_dedup, suite_edit, suite_expiry, suite_feed, suite_forget,
-          suite_jobs, suite_page, suite_history, suite_delta, suite_install, suite_threads, suite_remote,
+UNIT_MAIN(suite_aged, suite_append, suite_cache, suite_delete, suite_dedup, suite_edit, suite_expiry, suite_feed,
+          suite_forget, suite_jobs, suite_page, suite_history, suite_delta, suite_install, suite_threads, suite_remote,
           suite_original, suite_marks, suite_senders, suite_work MEASUREMENTS)

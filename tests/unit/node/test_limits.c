@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "cached.h"
 #include "helpers.h"
 #include "node/health/alarm.h"
 #include "node/members/state.h"
@@ -266,6 +267,7 @@ START_TEST(a_failed_read_for_a_client_stops_the_node)
     arena_init(&arena);
     struct msg_page page;
     ck_assert_int_eq(test_page(world_node(world, 1), &query, &arena, &page), OK);
+    cached_evict(world->machines[1].msg);
     memdisk_fail_read(world->machines[1].disk, 1);
     ck_assert_int_eq(test_page(world_node(world, 1), &query, &arena, &page), ERR_DISK_FAILED);
     world_run(world, 200);
@@ -550,6 +552,7 @@ START_TEST(a_single_node_lists_damaged_messages)
     world_run(world, 3000);
     ck_assert(memdisk_flip(world->machines[1].disk, STORE_MESSAGES, 1, 12));
     ck_assert(memdisk_spoil(world->machines[1].disk, STORE_MESSAGES, 4, 3));
+    cached_evict(world->machines[1].msg);
     struct msg_page_query query = {.channel = test_channel("c"), .limit = 10, .lists_damaged = true};
     assert_listed(world, query, "1 3 4 8 9 ", "2-2 5-7 ");
     query.descending = true;
@@ -646,6 +649,7 @@ START_TEST(a_damaged_row_raises_an_alarm_that_survives_restarts)
     struct node_alarm alarm;
     ck_assert(!test_alarm(world, 1, NODE_ALARM_CORRUPT, &alarm));
     ck_assert(memdisk_flip(world->machines[1].disk, STORE_MESSAGES, 0, 12));
+    cached_evict(world->machines[1].msg);
     struct arena arena;
     arena_init(&arena);
     struct msg_page page;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "node/limits.h"
+#include "cached.h"
 #include "helpers.h"
 #include "msg/remote.h"
 #include "node/calls/admin_codec.h"
@@ -385,6 +386,8 @@ START_TEST(the_loop_reads_only_short_pages_from_memory)
     ck_assert(!is_answered_on_loop(world, leader, 13, 1)); /* a page has at least one message, however large */
 
     machine_slow_reads(&world->machines[leader], 5, 1);
+    ck_assert(is_answered_on_loop(world, leader, 1, 10)); /* from the cache of the newest messages */
+    cached_evict(world->machines[leader].msg);
     ck_assert(!is_answered_on_loop(world, leader, 1, 10));
     world_free(world);
 }
