@@ -17,7 +17,18 @@ import time
 from tests import lib
 
 from . import chart
-from .nodes import Nodes, add_cost, bytes_in, evict_from_cache, latency, load_into_cache, machine, sentences, wait_quiet
+from .nodes import (
+    Nodes,
+    add_cost,
+    bytes_in,
+    evict_from_cache,
+    latency,
+    load_into_cache,
+    machine,
+    peak_resident_mib,
+    sentences,
+    wait_quiet,
+)
 
 FILES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "postgresql")
 MEMORY = "1GiB"  # as in postgresql.conf
@@ -25,6 +36,7 @@ BATCH, STEP, CLIENTS, MEASURED = 1000, 1000000, 32, 10000
 ROOMS, PAGE = 200000, 50  # as in load/chat.h
 SHORT_RANGE, LONG_RANGE, LONG_CLIENTS = 100, 10000, 8
 WARM_UP = {"send": 0.5, "recent": 2, "page": 2, "delete": 0.5}  # requests before the first round, relative to a round
+MIX = {"send": 0.48, "recent": 0.45, "page": 0.05, "delete": 0.02}  # the requests of a whole chat
 COLD_SHARE = 0.2  # requests of a cold round, relative to a warm one; with more, the data would not stay cold
 KINDS = {
     "send": "single send",
@@ -37,6 +49,7 @@ KINDS = {
     "long": f"delete of a range of {LONG_RANGE:,}",
     "across": "page across such a deleted range",
 }
+WHOLE_KINDS = {"chat": "average request of a whole chat", "restarted": "newest page, after a restart and some reads"}
 COLD_KINDS = {f"cold_{op}": KINDS[op] for op in WARM_UP}
 
 # Requests for the load generators. op: send, recent, page or delete. stored: the messages that the rooms have got.
@@ -51,10 +64,12 @@ def postgresql_folder():
 
 
 class Lethe(contextlib.ExitStack):
-    name = "lethe"
+    def __init__(self, name="lethe", program=None):
+        super().__init__()
+        self.name, self.program = name, program
 
     def start(self, count):
-        self.nodes = self.enter_context(Nodes(f"--storage-memory-bytes={MEMORY}", count=count))
+        self.nodes = self.enter_context(Nodes(f"--storage-memory-bytes={MEMORY}", program=self.program, count=count))
         self.pids = self.nodes.pids()
 
     def restart(self):
@@ -85,14 +100,17 @@ class Lethe(contextlib.ExitStack):
     def settle(self):
         return self.nodes.settle_tables()
 
+    def flush(self):
+        self.nodes.flush()
+
     def end_fill(self):
-        self.nodes.flush()  # or a later request would cause the flush of the batches, and its compactions
+        self.flush()  # or a later request would cause the flush of the batches, and its compactions
 
     def before_rounds(self):
         pass
 
-    def before_cleanup(self):
-        pass
+    def peak_mib(self):
+        return max(map(peak_resident_mib, self.pids))
 
     def clean_up(self):
         """Runs a routine purge. It is due when the oldest delete is half of the deadline old."""
@@ -258,8 +276,8 @@ class Postgresql(contextlib.ExitStack):
         """Puts off the vacuum until clean_up, as Lethe puts off its purge."""
         self.sql("ALTER TABLE messages SET (autovacuum_enabled = off)")
 
-    def before_cleanup(self):
-        self.flush()
+    def peak_mib(self):
+        return None  # its processes share their memory
 
     def clean_up(self):
         self.sql("VACUUM messages")
@@ -308,9 +326,11 @@ class Game:
         self.stored, self.measured = 0, min(MEASURED, max(2 * CLIENTS, size // 50))
         self.long_rooms = max(1, size // 100000)  # each has one long range for each round
         self.ranges = {}  # by kind: the ranges of all rounds
+        self.requests = collections.Counter()  # by op, since the fill
 
     def cost(self, load, prepare_files=load_into_cache):
         total = {}
+        self.requests[load.op] += load.requests
         prepare_files(self.system.data_files())
         got = add_cost(total, self.system.pids, lambda: self.system.run(load), self.system.settle)
         return {**per(load.requests, total), "per_second": load.requests / got.pop("seconds"), **got}
@@ -386,6 +406,12 @@ class Game:
         for kind, op in zip(COLD_KINDS, WARM_UP):
             yield kind, self.cost(self.random_requests(op, round(COLD_SHARE * self.measured)), evict_from_cache)
 
+    def pages_after_restart(self):
+        """Returns the figures of the newest pages, when only reads have filled the caches."""
+        self.system.restart()
+        self.cost(self.random_requests("recent", self.rounds * self.measured + WARM_UP["recent"] * self.measured))
+        return self.cost(self.random_requests("recent", self.measured))
+
     def check_deleted(self):
         """Checks in a sample of the rooms that the ranges are gone. Returns how many seqs all ranges have."""
         total = 0
@@ -399,24 +425,43 @@ class Game:
             total += sum(deleted.values())
         return total
 
+    def checkpoint(self):
+        """Returns the figures of bringing the data files up to date with the writes of the rounds."""
+        total = {"requests": self.requests["send"] + self.requests["delete"]}
+        add_cost(total, self.system.pids, self.system.flush, self.system.settle)
+        return total
+
     def clean_up(self):
         """Returns the figures of the purge or the vacuum."""
-        total = {"range_messages": self.check_deleted()}
-        self.system.before_cleanup()
+        total = {"range_messages": self.check_deleted(), "requests": self.requests["delete"]}
         self.system.settle()
         load_into_cache(self.system.data_files())
         began = time.monotonic()
         add_cost(total, self.system.pids, self.system.clean_up, self.system.settle)
-        return {**total, "seconds": time.monotonic() - began}
+        return {**total, "seconds": time.monotonic() - began, "peak_mib": self.system.peak_mib()}
 
     def play(self):
         """Yields each kind of work with its figures: once for each round, but the fill and the cleanup only once."""
         yield "batch", self.fill()
         for number in range(self.rounds):
             yield from self.warm_round(number)
+        yield "checkpoint", self.checkpoint()
         yield "cleanup", self.clean_up()
+        yield "restarted", self.pages_after_restart()
         for _ in range(self.rounds):
             yield from self.cold_round()
+
+
+def whole_chat(figures):
+    """Returns the CPU time of the average request of a chat, for each round."""
+    checkpoint_us, cleanup_us = (
+        1e6 * row["cpu_s"] / row["requests"] for row in figures["checkpoint"] + figures["cleanup"]
+    )
+    later_us = (MIX["send"] + MIX["delete"]) * checkpoint_us + MIX["delete"] * cleanup_us
+    return [
+        {"cpu_us": later_us + sum(share * row["cpu_us"] for share, row in zip(MIX.values(), rows))}
+        for rows in zip(*(figures[op] for op in MIX))
+    ]
 
 
 def play_in_turn(systems, size, rounds):
@@ -427,17 +472,21 @@ def play_in_turn(systems, size, rounds):
         for system, (kind, row) in zip(systems, results):
             print(f"{time.strftime('%X')} {system.name}, {kind}: {json.dumps(row)}", flush=True)
             figures[system.name][kind].append(row)
+    for own in figures.values():
+        own["chat"] = whole_chat(own)
     return figures
 
 
-def measure(names, counts, sizes, rounds):
-    """Returns the report, with a run for each number of nodes and each size. sizes: in messages"""
+def measure(names, counts, sizes, rounds, others=()):
+    """Returns the report, with a run for each number of nodes and each size. sizes: in messages. others: the paths of
+    other builds of lethed, which are also their names."""
     runs = [{"nodes": count, "messages": size} for count in counts for size in sizes]
     for run in runs:
         with contextlib.ExitStack() as stack:
-            systems = [stack.enter_context(kind()) for kind in (Postgresql, Lethe) if kind.name in names]
+            systems = [system for system in (Postgresql(), Lethe()) if system.name in names]
+            systems += [Lethe(name=path, program=path) for path in others]
             for system in systems:
-                system.start(run["nodes"])
+                stack.enter_context(system).start(run["nodes"])
             run.update(play_in_turn(systems, run["messages"], rounds))
     return {"machine": machine(), "rounds": rounds, "runs": runs}
 
@@ -459,9 +508,9 @@ def values_of(run, name, kind, key):
     return [row["passed_bytes"] / 1e6 if key == "passed_mb" else row[key] for row in rows]
 
 
-def ratio(run, kind, key):
-    """Lethe's median divided by that of PostgreSQL, or None if the run lacks a system or the divisor is 0."""
-    own, other = (values_of(run, name, kind, key) for name in ("lethe", "postgresql"))
+def ratio(run, kind, key, against="postgresql"):
+    """Lethe's median divided by that of the other system, or None if the run lacks a system or the divisor is 0."""
+    own, other = (values_of(run, name, kind, key) for name in ("lethe", against))
     return statistics.median(own) / statistics.median(other) if own and other and statistics.median(other) else None
 
 
@@ -474,13 +523,23 @@ def nodes_text(count):
     return "1 node" if count == 1 else f"{count} nodes"
 
 
-def table(run, heading, rows):
-    lines = ["", f"| {heading} | Lethe | PostgreSQL | Lethe / PostgreSQL |", "|---|--:|--:|--:|"]
+def table(run, heading, rows, against="postgresql", label="PostgreSQL"):
+    lines = ["", f"| {heading} | Lethe | {label} | Lethe / {label} |", "|---|--:|--:|--:|"]
     for kind, key, title in rows:
-        own, other = (values_of(run, name, kind, key) for name in ("lethe", "postgresql"))
-        relative = "–" if ratio(run, kind, key) is None else chart.times(ratio(run, kind, key))
-        lines.append(f"| {title} | {with_spread(own)} | {with_spread(other)} | {relative} |")
+        own, other = (values_of(run, name, kind, key) for name in ("lethe", against))
+        relative = ratio(run, kind, key, against)
+        text = "–" if relative is None else chart.times(relative)
+        lines.append(f"| {title} | {with_spread(own)} | {with_spread(other)} | {text} |")
     return lines
+
+
+def table_against(run, path):
+    """Compares Lethe with another build."""
+    kinds = {**WHOLE_KINDS, **KINDS, **{kind: f"{title}, cold" for kind, title in COLD_KINDS.items()}}
+    rows = [(kind, "cpu_us", f"{title}, CPU µs") for kind, title in kinds.items()]
+    rows += [("cleanup", "cpu_s", "purge, CPU seconds"), ("cleanup", "passed_mb", "purge, MB written")]
+    rows += [("cleanup", "peak_mib", f"peak memory of a node with {MEMORY}, MiB")]
+    return table(run, run_text(run), rows, path, path)
 
 
 def run_text(run):
@@ -506,6 +565,7 @@ def tables(run):
     return [
         "",
         f"**{run_text(run)}.** The deletes of rooms and ranges cover {deleted:,} messages in all.",
+        *table(run, "CPU time, µs", [(kind, "cpu_us", title) for kind, title in WHOLE_KINDS.items()]),
         *(
             line
             for data, kinds in (("warm data", KINDS), ("cold data", COLD_KINDS))
@@ -549,8 +609,9 @@ The benchmark has four steps. The two systems take turns after each measurement.
    clients delete the ranges of 10,000. The ranges of 100 are spread over the busy rooms. A page has up to 50 messages.
    Before each measurement, the system finishes its background work, and its data files are read into the kernel's
    cache.
-3. Lethe runs one routine purge, and PostgreSQL one `VACUUM` with a checkpoint. They do not achieve the same: after the
-   purge no file has the deleted text, but [after `VACUUM` some do](#an-erasure-in-postgresql).
+3. Both bring their data files up to date, with a flush or a checkpoint. Then Lethe runs one routine purge, and
+   PostgreSQL one `VACUUM` with a checkpoint. They do not achieve the same: after the purge no file has the deleted
+   text, but [after `VACUUM` some do](#an-erasure-in-postgresql). After a restart, clients read only newest pages.
 4. Each round with **cold data** begins with a restart of all nodes, which empties their own caches. A few requests
    open the connections. Then the clients make up to {COLD_SHARE * MEASURED:,.0f} requests of each kind. Before each
    measurement, the data files are evicted from the kernel's cache.
@@ -562,8 +623,11 @@ node has {MEMORY[:-3]} GiB for its caches.
 
 CPU time and bytes written are sums over all nodes. They include the background work that falls into a measurement, such
 as the merging of data files in Lethe. The cost of a delete does not include step 3. So autovacuum is off for the
-messages in step 2, and PostgreSQL's page across a deleted range passes dead index entries. The checkpoint that
-PostgreSQL owes for steps 1 and 2 is not counted.
+messages in step 2, and PostgreSQL's page across a deleted range passes dead index entries.
+
+A **whole chat** has 48 % single sends, 45 % newest pages, 5 % pages of old history and 2 % deletes of one message, with
+the costs of step 2. Each write adds its share of the flush or checkpoint of step 3, and each delete its share of the
+purge or vacuum. PostgreSQL's checkpoint also has what step 1 has left.
 
 Every node of Lethe reads the messages at the edges of a delete, for its digest of the data. Only the leader has served
 pages before, so the other nodes usually load and decompress a block. A restart includes a checkpoint in PostgreSQL, so

@@ -18,7 +18,8 @@ Writes the page docs/benchmarks.md with its chart, and stores its figures in tes
 with another --output keeps both beside it, such as trial.json for trial.md, and leaves the stored ones alone.
 
 --chat compares Lethe with PostgreSQL instead, with the workload of `lethe-bench chat`. It fills a store for each of
---nodes and --millions, and runs all rounds on it. If other programs run on the machine, say so with --busy.
+--nodes and --millions, and runs all rounds on it. If other programs run on the machine, say so with --busy. With
+--against, another lethed plays too, and a table that is only printed compares the two.
 
 --nats compares sends with the NATS of Debian testing, with and without its syncs.
 
@@ -765,10 +766,13 @@ def compare_chat(options):
     report = conditions(options, flags, "postgresql" in options.only.split(","))
     sizes = sorted(round(float(word) * 1e6) for word in options.millions.split(","))
     counts, began = sorted(map(int, options.nodes.split(","))), cpu_times()
-    report.update(chat.measure(options.only.split(","), counts, sizes, options.rounds))
+    report.update(chat.measure(options.only.split(","), counts, sizes, options.rounds, options.against))
     report["others_percent"] = others_percent(began)
     for run in report["runs"]:
         print("\n".join(chat.tables(run)))
+        for path in options.against:
+            print("\n".join(chat.table_against(run, path)))
+            del run[path]
     save(options.output, {"chat": report})
     return 0
 
@@ -878,6 +882,7 @@ def main():
     parser.add_argument("--chat", action="store_true", help="compare the costs of a chat with PostgreSQL")
     parser.add_argument("--nodes", default="3", help="--chat: numbers of nodes (default: 3)")
     parser.add_argument("--millions", default="4", help="--chat: numbers of messages (default: 4)")
+    parser.add_argument("--against", action="append", default=[], help="--chat: the path of another lethed")
     parser.add_argument("--nats", action="store_true", help="compare the rates of sends with NATS")
     parser.add_argument("--erasures", action="store_true", help="measure the costs of erasures beside sends")
     parser.add_argument("--gb", default="2,9", help="--erasures: sizes of the store (default: 2,9)")
