@@ -9,7 +9,7 @@ TSAN := SANITIZE=thread BUILD=$(BUILD)-thread
 export TSAN_OPTIONS ?= halt_on_error=1 suppressions=$(CURDIR)/tests/lib/c/tsan.supp
 THREADED_MODULES := sys net
 # Suites with several threads in other modules. `make soak` runs all of http, which repeats `server` over TLS.
-THREADED_SUITES := store/threads msg/threads node/real \
+THREADED_SUITES := store/threads msg/threads msg/cache node/real \
                    $(addprefix http/,mailbox worker server access tls acceptor forwarded consumers users budget)
 
 # It fails each write of RocksDB in turn. The runs with ROUNDS=0.2 leave out its suite, which takes a minute.
@@ -52,8 +52,8 @@ test-all: ## a quarter of an hour: install more tools, and run the tests of CI t
 	    --then cluster \
 	    -- alerts-check ui-check assistant-check "clients-check PLACES=chromium" readme-check demo-check chat-check \
 	       chat-screens \
-	    -- "year DAYS=30 SEED=1" ops-check proxy-check files-check man-check \
-	    -- guide-check "fuzz-live LIVE_SECONDS=6" prosody-check formats-check certificates-check install-check valgrind \
+	    -- ops-check proxy-check files-check man-check \
+	    -- guide-check "fuzz-live LIVE_SECONDS=6" formats-check certificates-check install-check valgrind \
 	    -- recovery-check "unit T=$(FULL_DISK_TEST)" "nice: lint" "nice: lint-check" "nice: sim N=300" "nice: sim-rocks N=20" \
 	    -- "nice: build: $(ASAN) -j$(JOBS) sanitized-programs" fuzz-api "nice: $(ASAN) unit-but-slow ROUNDS=0.2" \
 	       "nice: $(ASAN) fuzz-replay" "nice: $(ASAN) sim N=20" \
@@ -61,10 +61,11 @@ test-all: ## a quarter of an hour: install more tools, and run the tests of CI t
 
 # With sanitizers, the unit tests of these take minutes. The simulator and fuzz-api run their code with sanitizers too.
 SLOW_MODULES := node store msg
-test-again: ## repeat the API tests through a node without a replica, and the slow unit tests with sanitizers
-	$(Q)scripts/install-deps build test
-	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs" "build: $(ASAN) -j$(JOBS) $(SLOW_MODULES:%=$(BUILD)-address-undefined/unit/%)" \
-	    --then forwarded-check -- $(foreach module,$(SLOW_MODULES),"nice: $(ASAN) unit T=$(module) ROUNDS=0.2")
+test-again: ## repeat the API tests through a node without a replica and the slow unit tests with sanitizers; test 30 days and Prosody
+	$(Q)scripts/install-deps build test test-all
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: $(ASAN) -j$(JOBS) $(SLOW_MODULES:%=$(BUILD)-address-undefined/unit/%)" \
+	    --then forwarded-check prosody-check -- "year DAYS=30 SEED=1" \
+	    -- $(foreach module,$(SLOW_MODULES),"nice: $(ASAN) unit T=$(module) ROUNDS=0.2")
 
 .PHONY: unit-but-slow
 unit-but-slow: $(addprefix $(BUILD)/unit/,$(filter-out $(SLOW_MODULES),$(UNIT_MODULES)))
