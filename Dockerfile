@@ -18,6 +18,10 @@ WORKDIR /src
 # A separate layer, which is reused when only the source changes.
 COPY scripts/install-deps scripts/install-deps
 RUN scripts/install-deps build deb
+# `release` compiles the faster RocksDB of the released image.
+ARG ROCKSDB=system
+COPY scripts/release-rocksdb scripts/release-rocksdb
+RUN [ "$ROCKSDB" = system ] || { scripts/install-deps rocksdb && apt-get -q update && scripts/release-rocksdb; }
 COPY . .
 # `make release` takes its packages from this stage.
 RUN make deb

@@ -9,9 +9,10 @@
 #   FAILPOINTS=1              build for tests that break things: with failpoints (LETHE_FAIL=list shows them),
 #                             and with safety rules that can be switched off (LETHE_MUTANT=name)
 #   FEATURE_LEVEL=n           build with a lower feature level (for tests)
-#   BUILD=folder              folder for products (default: build, or build-<sanitizer>)
+#   BUILD=folder              folder for products (default: build, build-release or build-<sanitizer>)
 #   TESTED_ROCKSDB=x.y        build with this version of RocksDB, in order to test it (see src/store/README.md)
-#   ROCKSDB_LIBS=flags        link with these in place of -lrocksdb, as the Debian package does
+#   ROCKSDB=system|release    the system's RocksDB, or that of `make rocksdb` (default for packages and benchmark pages)
+#   ROCKSDB_LIBS=flags        link with these in place of the system's -lrocksdb
 #   T=module                  with `make unit`: only the tests of this module; also module/suite, module/test
 #   CC AR PKG_CONFIG          the tools; CPPFLAGS, CFLAGS, LDFLAGS and LDLIBS follow our flags, so they override them
 #   CROSS_COMPILE=prefix      prefix of these tools for a cross build, such as aarch64-linux-gnu-
@@ -28,8 +29,16 @@ endif
 
 empty :=
 comma := ,
+ifneq ($(filter deb deb-% rocksdb bench-compare bench-growth bench-purges bench-restore bench-sick,$(MAKECMDGOALS)),)
+ROCKSDB ?= release
+endif
+ROCKSDB ?= system
+ifeq ($(filter system release,$(ROCKSDB)),)
+$(error ROCKSDB must be system or release)
+endif
 SUFFIX := $(if $(SANITIZE),-$(subst $(comma),-,$(SANITIZE)))$(if $(FAILPOINTS),-failpoints)$(if $(FEATURE_LEVEL),-level-$(FEATURE_LEVEL))
-BUILD ?= build$(SUFFIX)
+# The package is built in a copy of the tree.
+BUILD ?= build$(if $(filter deb deb-%,$(MAKECMDGOALS)),,$(patsubst %,-%,$(filter release,$(ROCKSDB))))$(SUFFIX)
 # A build for tests compiles only a part of the sources again. All other objects are those of the plain build.
 #   FAILPOINTS=1              sources that contain failpoints or assert_in_tests, and the mutated copies of tests/mutants
 #   SANITIZE=address,...      the programs, but not their tests
@@ -97,7 +106,7 @@ FOLDER_load := tests/bench/load
 # Libraries, by their names for pkg-config.
 PACKAGES_base := zlib libxxhash
 PACKAGES_text := jansson
-PACKAGES_store := rocksdb libcrypto
+PACKAGES_store = $(ROCKSDB_$(ROCKSDB)) libcrypto
 PACKAGES_backup := libzstd
 PACKAGES_certificate := libcrypto
 PACKAGES_net := libevent_core libevent_pthreads libevent_openssl libssl libcrypto
@@ -119,7 +128,12 @@ PACKAGES_lethed = $(if $(filter 1,$(JEMALLOC)),jemalloc)
 # $(call once,NAME,text) in the definition of NAME: computes it when it is first used, and never if nothing is built.
 once = $(eval $(1) := $$(2))$(2)
 pkg_config = $(shell $(PKG_CONFIG) $(1) $(sort $(foreach r,$(2),$(PACKAGES_$(r)))))$(if $(filter 0,$(.SHELLSTATUS)),, \
-             $(error a library or $(PKG_CONFIG) is missing: run scripts/install-deps build))$(if $(filter store,$(2)),$(check_system))
+             $(error a library or $(PKG_CONFIG) is missing: run scripts/install-deps build))$(if \
+             $(and $(filter store,$(2)),$(filter system,$(ROCKSDB))),$(check_system))
+ROCKSDB_system := rocksdb
+ROCKSDB_release = $(or $(ROCKSDB_FOLDER),$(error the release build of RocksDB has failed))/rocksdb.pc
+ROCKSDB_FOLDER ?= $(call once,ROCKSDB_FOLDER,$(shell CROSS_COMPILE='$(CROSS_COMPILE)' scripts/release-rocksdb))
+ROCKSDB_TEXT = $(shell $(PKG_CONFIG) --modversion $(ROCKSDB_$(ROCKSDB))), $(ROCKSDB) build
 ROCKSDB_LIBS ?= -lrocksdb
 libs = $(patsubst -lrocksdb,$(ROCKSDB_LIBS),$(call pkg_config,--libs,$(1))) -lm $(LDLIBS)
 archives = $(foreach r,$(1),$(BUILD)/lib/$(r).a)
@@ -158,7 +172,7 @@ endif
 ifneq ($(FEATURE_LEVEL),)
 TEST_FLAGS += -DLETHE_FEATURE_LEVEL=$(FEATURE_LEVEL)
 endif
-PACKAGE_FLAGS = $(call once,PACKAGE_FLAGS,$(call pkg_config,--cflags,$(MODULES)))
+PACKAGE_FLAGS = $(call once,PACKAGE_FLAGS,$(call pkg_config,--cflags,$(MODULES)) -DLETHE_ROCKSDB='"$(ROCKSDB_TEXT)"')
 TEST_PACKAGE_FLAGS = $(call once,TEST_PACKAGE_FLAGS,$(call pkg_config,--cflags,tests))
 flags_with = -std=gnu11 -pthread -g $(1) $(WARN) -D_GNU_SOURCE -DLETHE_VERSION='"$(VERSION)"' \
              -iquote src -iquote $(PLAIN)/gen $(PACKAGE_FLAGS) -MMD -MP $(CPPFLAGS) $(CFLAGS)
@@ -182,6 +196,11 @@ endef
 .PHONY: all
 all: $(PROGRAMS:%=$(BUILD)/bin/%) ## build the programs, in $(BUILD)/bin
 	@echo "built $^; to start a node: make run"
+
+.PHONY: rocksdb
+rocksdb: ## build the RocksDB that releases contain, once, and print its folder
+	$(Q)scripts/install-deps rocksdb
+	$(Q)CROSS_COMPILE='$(CROSS_COMPILE)' scripts/release-rocksdb
 
 # ---- compile, archive, link -------------------------------------------------------------------
 sources = $(wildcard $(addprefix $(or $(FOLDER_$(1)),src/$(1))/,*.c */*.c */*/*.c))

@@ -37,6 +37,7 @@ jobs:
           - { command: make soak-thread }
           # Five minutes for each fuzzer.
           - { command: make fuzz SECONDS=300, groups: fuzz }
+          - { command: make rocksdb rocksdb-check }
           - { command: make deb-check LETHE_NO_SKIP=1, groups: test test-all }
           # The image, Compose and Kubernetes.
           - { command: make docker-check LETHE_NO_SKIP=1, groups: test test-all docker go }

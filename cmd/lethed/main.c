@@ -88,7 +88,7 @@ static int run_printing_action(const struct config *config, enum config_action a
     if (action == CONFIG_HELP)
         config_print_help(&text);
     else if (action == CONFIG_VERSION)
-        buf_printf(&text, "lethed %s\n", LETHE_VERSION);
+        buf_printf(&text, "lethed %s (RocksDB %s)\n", LETHE_VERSION, LETHE_ROCKSDB);
     else if (action == CONFIG_ANNOTATED)
         config_print_annotated(&text); /* --print-config --annotated */
     else if (action == CONFIG_PRINT)

@@ -46,6 +46,10 @@ bench-cost: all ## measure CPU time and disk writes for each operation (ARGS=--a
 bench-marks: all ## measure the room that 100,000 erased users take, and an import beside them (ARGS=--against=FOLDER)
 	$(Q)$(RUN_SUITE).bench.marks $(ARGS)
 
+.PHONY: bench-routes
+bench-routes: all ## measure the CPU time of each route for applications, and of import, export and backup (ARGS=--against=FOLDER)
+	$(Q)$(RUN_SUITE).bench.routes $(ARGS)
+
 bench-growth: all ## measure how the costs grow with messages, nodes, slots, channels and clients; writes docs/growth.md
 	$(Q)$(RUN_SUITE).bench.growth $(ARGS)
 
@@ -71,6 +75,7 @@ bench-raft: $(BUILD)/bin/bench-raft ## measure the Raft core: entries/s, and cos
 BRIEF_PAGES = $(BUILD)/bench-check
 BRIEF_COMPARISON = --only lethe$(if $(wildcard /usr/lib/postgresql/*/bin/postgres),$(comma)postgresql) --output $(BRIEF_PAGES)/costs.md
 .PHONY: bench-check
+bench-check: export ROCKSDB := $(ROCKSDB)
 bench-check: ## run each benchmark with the smallest sizes, and fail if one is broken
 	$(Q)scripts/install-deps build test test-all
 	$(Q)rm -rf $(BRIEF_PAGES) && mkdir -p $(BRIEF_PAGES)
@@ -81,6 +86,7 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-cost ARGS='--work put-1'" \
 	    "once: bench-clients ARGS='--rounds 1 --calls 5 --messages 1000'" \
 	    "once: bench-marks ARGS='--users 1000 --lines 1000'" \
+	    "once: bench-routes ARGS='--messages 20000 --seconds 0.1'" \
 	    "once: bench-quick ARGS='--seconds 1'" \
 	    "once: bench-compare ARGS='--seconds 1 --rounds 1 --output $(BRIEF_PAGES)/rates.md'" \
 	    "once: bench-compare ARGS='--chat --millions 0.02 --rounds 1 $(BRIEF_COMPARISON)'" \

@@ -7,10 +7,10 @@ TAG ?= lethe:$(VERSION)
 REVISION = $(shell git rev-parse --short HEAD 2>/dev/null)
 
 .PHONY: docker docker-check kubernetes-check ops-check
-docker: ## build the container image (BASE= TAG=)
+docker: ## build the container image (BASE= TAG= ROCKSDB=)
 	$(if $(filter lethe-base:%,$(BASE)),$(Q)scripts/base-image $(BASE))
 	$(Q)docker build --build-arg BASE=$(BASE) $(BUILD_BASE:%=--build-arg BUILD_BASE=%) \
-	    --build-arg VERSION=$(VERSION) --build-arg REVISION=$(REVISION) -t $(TAG) .
+	    --build-arg ROCKSDB=$(ROCKSDB) --build-arg VERSION=$(VERSION) --build-arg REVISION=$(REVISION) -t $(TAG) .
 
 docker-check: $(BUILD)/bin/lethe-bench $(BUILD)/bin/lethectl kubernetes-check ## test the container image, conf/compose and conf/kubernetes; skipped without a container engine
 	$(Q)MAKE="$(MAKE)" scripts/run-tests docker-cluster-check docker-demo-check

@@ -118,13 +118,14 @@ DEB_TREE = $(BUILD)/deb/lethe
 define build_deb
 $(Q)cd $(DEB_TREE) && rm -rf debian && cp -R conf/debian debian && echo '$(1)' >VERSION && \
     sed -i '1s/(.*)/($(subst -,~,$(1)))/' debian/changelog && \
-    env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS $(2) DEB_BUILD_OPTIONS="$${DEB_BUILD_OPTIONS:-nocheck terse}" \
+    env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS ROCKSDB=$(ROCKSDB) $(2) \
+    DEB_BUILD_OPTIONS="$${DEB_BUILD_OPTIONS:-nocheck terse}" \
     dpkg-buildpackage --build=binary --no-sign --no-pre-clean --check-builddeps $(if $(DEB_BUILD_OPTIONS),,--build-profiles=nocheck)
 endef
 
 .PHONY: deb deb-lint deb-next deb-check
 deb: ## build the Debian package for this system, in $(BUILD)/deb
-	$(Q)scripts/install-deps build deb
+	$(Q)scripts/install-deps build deb $(if $(filter release,$(ROCKSDB)),rocksdb)
 	$(Q)rm -rf $(BUILD)/deb && mkdir -p $(DEB_TREE)
 	$(Q)cp -R Makefile LICENSE *.md api cmd conf docs scripts src $(wildcard tests) $(DEB_TREE)
 	$(call build_deb,$(VERSION))
@@ -136,7 +137,7 @@ deb-lint: deb
 # The package of the next version, for tests. It uses the objects of `make deb` again.
 deb-next: deb
 	$(Q)cd $(DEB_TREE) && touch $(NEXT_FILES)
-	$(call build_deb,$(NEXT_VERSION),BUILD=build FEATURE_LEVEL=$(NEXT_FEATURE_LEVEL))
+	$(call build_deb,$(NEXT_VERSION),FEATURE_LEVEL=$(NEXT_FEATURE_LEVEL))
 
 deb-check: deb-lint deb-next ## check the Debian package with lintian, and test it and the guides for operators in containers with systemd; skipped without a container engine
 	$(Q)MAKE="$(MAKE)" scripts/run-tests deb-service-check deb-guides-check deb-growth-check

@@ -49,7 +49,8 @@ release: ## build and test the source archive, the package, the programs, the im
 	$(Q)$(MAKE) $(IN_RELEASE_TREE) client-packages
 	$(Q)cp $(RELEASE_TREE)/build/clients/* $(RELEASE)
 	$(Q)scripts/base-image lethe-base:bookworm
-	$(Q)docker build --target build --build-arg BASE=lethe-base:bookworm -t lethe-build $(RELEASE_TREE)
+	$(Q)docker build --target build --build-arg BASE=lethe-base:bookworm --build-arg ROCKSDB=release \
+	    -t lethe-build $(RELEASE_TREE)
 	$(Q)docker run --rm lethe-build sh -c 'cd build/deb && tar -c lethe_*.deb lethe-dbgsym_*.deb' | tar -x -C $(RELEASE)
 	$(Q)dpkg-deb --extract $(RELEASE)/lethe_*.deb $(RELEASE_TREE)/build/package
 	$(Q)mv $(RELEASE_TREE)/build/package/usr $(PROGRAMS_TREE)
@@ -58,7 +59,7 @@ release: ## build and test the source archive, the package, the programs, the im
 	$(Q)install -D -m 644 -t $(PROGRAMS_TREE)/lib/systemd/system conf/systemd/lethed.service
 	$(Q)$(TAR_GZ) $(RELEASE)/$(RELEASE_PROGRAMS).tar.gz -C $(RELEASE_TREE)/build $(RELEASE_PROGRAMS)
 	$(Q)$(MAKE) $(IN_RELEASE_TREE) BASE=lethe-base:trixie BUILD_BASE=lethe-base:bookworm TAG=lethe:$(VERSION) \
-	    REVISION=$(REVISION) docker
+	    REVISION=$(REVISION) ROCKSDB=release docker
 	$(Q)docker save --output $(RELEASE_IMAGE) lethe:$(VERSION) && gzip -n $(RELEASE_IMAGE)
 	$(Q)cd $(RELEASE) && chmod 644 * && files=$$(ls) && sha256sum $$files >SHA256SUMS && cat SHA256SUMS
 	$(Q)$(RUN_SUITE).system.package.release

@@ -51,7 +51,7 @@ def report_in_json(log):
 def check_report(report, thread_name, number):
     """Returns the frames in lethed as addr2line resolves them."""
     head, *frames = report
-    equal((head["signal"], f"lethed {head['version']}"), (number.name, run([LETHED, "--version"])[1].strip()))
+    equal((head["signal"], head["version"]), (number.name, run([LETHED, "--version"])[1].split()[1]))
     check(head["thread"].startswith(thread_name), head)
     check(frames and all(line.keys() <= FIELDS for line in report), report)
 

@@ -56,7 +56,8 @@ def archives_have_the_licence():
 
 def the_image_loads():
     equal(docker("load", "-q", "-i", RELEASE / IMAGE, seconds=300), f"Loaded image: lethe:{VERSION}")
-    equal(docker("run", "--rm", f"lethe:{VERSION}", "--version"), f"lethed {VERSION}")
+    text = docker("run", "--rm", f"lethe:{VERSION}", "--version")
+    check(text.startswith(f"lethed {VERSION} (RocksDB ") and text.endswith(", release build)"), text)
 
 
 def the_programs_have_the_notices_of_rocksdb():

@@ -302,7 +302,7 @@ def upgrades(one):
     check("restart the nodes one by one" in text, f"the restart is not explained: {text}")
     check(one.pid() == before, "the upgrade restarted the node")
     one.send()
-    check(one.sh("lethed --version") == f"lethed {one.next_version}", one.sh("lethed --version"))
+    check(one.sh("lethed --version").split()[1] == one.next_version, one.sh("lethed --version"))
     own = one.sh("lethed --config /etc/lethe/lethe.yaml --print-config | grep '# file, '").splitlines()
     check(
         [line.split()[:2] for line in own] == [["data_dir:", '"/var/lib/lethe"'], ["level:", "debug"]],
@@ -321,7 +321,7 @@ def upgrades(one):
 def goes_back(one):
     """downgrade with the same data"""
     one.sh(f"DEBIAN_FRONTEND=noninteractive dpkg -i /packages/{one.packages[one.version]} && systemctl restart lethed")
-    check(one.sh("lethed --version") == f"lethed {one.version}", one.sh("lethed --version"))
+    check(one.sh("lethed --version").split()[1] == one.version, one.sh("lethed --version"))
     one.check_messages()
 
 
