@@ -13,8 +13,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with: { go-version: "1.27", cache: false }
       - run: echo "GO_FOLDER=$(go env GOROOT)" >>"$GITHUB_ENV"
       - run: make platform-check SUITE=${{ matrix.suite }} WITH=ci GOALS="test test-all test-again deb-lint"
@@ -26,11 +26,11 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: make platform-check SUITE=${{ matrix.suite }}
   arm64:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: make arm64-check

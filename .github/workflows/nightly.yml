@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: make platform-check SUITE=${{ matrix.suite }} GOALS="demo rocksdb-check"
   nightly:
     name: ${{ matrix.command }}
@@ -49,7 +49,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       # Tests of disks and networks need privileges. Tests of packages start containers beside this one, so it has the
       # engine, the network and the paths of the runner.
       - name: Run in Debian 13
@@ -66,7 +66,7 @@ jobs:
       - name: Let the runner read the results
         if: always()
         run: sudo chown -R "$USER" .
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: results-${{ strategy.job-index }}

@@ -13,7 +13,7 @@ jobs:
     env:
       TAG_NAME: ${{ github.ref_name }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: The tag is that of VERSION
