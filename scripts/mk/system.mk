@@ -87,6 +87,11 @@ guide-check: all ## run the commands of the pages in docs, and compare their out
 reference: $(BUILD)/bin/lethed $(BUILD)/bin/lethectl ## regenerate conf/lethe.yaml, and the pages for routes, options, lethectl and metrics
 	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/make-reference
 
+.PHONY: replies
+replies: reference all ## record the replies of the examples in the page of routes again
+	$(Q)$(RUN_SUITE).system.guides.replies
+	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/make-reference
+
 .PHONY: valgrind
 valgrind: $(BUILD)/bin/lethed ## run lethed with a few requests under valgrind
 	$(Q)$(RUN_SUITE).system.valgrind.run

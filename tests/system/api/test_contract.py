@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Compares the replies of all other tests with the contract, api/openapi.yaml."""
-from tests.lib import Failure, check
+import json
+import os
+
+from tests.lib import ROOT, Failure, check, equal
 
 from .contract import Contract, concrete
 from .lib import Client
@@ -51,6 +54,33 @@ def test_examples_are_accepted(daemon):
             target = concrete(name, channel_type=7, channel_id="example", slot=7)
             reply = client.ask(method.upper(), target, example)
             check(reply.status in (200, 201, 202), reply)
+
+
+def test_the_reference_has_a_current_reply_of_each_route(daemon):
+    """If this fails, run `make replies`."""
+    contract = contract_of(daemon)
+    with open(os.path.join(ROOT, "api", "replies.json"), encoding="utf-8") as file:
+        replies = json.load(file)
+    paths = contract.document["paths"]
+    routes = {f"{method.upper()} {name}": one for name in paths for method, one in paths[name].items()}
+    equal(sorted(replies), sorted(routes))
+
+    for route, reply in replies.items():
+        if isinstance(reply, str):
+            continue
+        is_refused, faults = "status" in routes[route].get("x-example", {}), []
+        schemas = [
+            content["schema"]
+            for status, response in routes[route]["responses"].items()
+            for kind, content in contract.resolve(response).get("content", {}).items()
+            if kind.endswith("json") and status.startswith("2") != is_refused
+        ]
+        for schema in schemas:
+            try:
+                contract.fits(reply, schema, route)
+            except Failure as fault:
+                faults.append(fault)
+        check(len(faults) < len(schemas), route, *faults)
 
 
 def test_parameters_and_schemas_have_different_names(daemon):

@@ -130,26 +130,31 @@ def faults_by_section(page, results):
     return sections
 
 
+def run_with_nodes(nodes, steps):
+    """Runs a script against a new cluster. Returns what run_script does."""
+    with (
+        ScriptCluster(nodes, STEADY if nodes > 1 else ()) as cluster,
+        tempfile.TemporaryDirectory(prefix="lethe-guide-") as folder,
+    ):
+        os.mkdir(os.path.join(folder, "tmp"))
+
+        def replace(commands):
+            commands = re.sub(r"/tmp/lethe|\bbuild(?=/\w+\.)", os.path.join(folder, "tmp"), commands)
+            commands = commands.replace("/usr/share/lethe/", os.path.join(ROOT, "scripts", ""))
+            return re.sub(r"localhost:500([123])", lambda m: f"localhost:{cluster.port(int(m[1]))}", commands)
+
+        environment = dict(
+            os.environ,
+            **cluster.environment,
+            PATH=BIN + ":" + os.environ["PATH"],
+            LETHE_SERVER=f"http://{cluster.server(1)}",
+        )
+        return run_script(steps, folder, environment, replace)
+
+
 def run_page(runner, page, text):
     for nodes, steps in read_page(text):
-        with (
-            ScriptCluster(nodes, STEADY if nodes > 1 else ()) as cluster,
-            tempfile.TemporaryDirectory(prefix="lethe-guide-") as folder,
-        ):
-            os.mkdir(os.path.join(folder, "tmp"))
-
-            def replace(commands, cluster=cluster, folder=folder):
-                commands = re.sub(r"/tmp/lethe|\bbuild(?=/\w+\.)", os.path.join(folder, "tmp"), commands)
-                commands = commands.replace("/usr/share/lethe/", os.path.join(ROOT, "scripts", ""))
-                return re.sub(r"localhost:500([123])", lambda m: f"localhost:{cluster.port(int(m[1]))}", commands)
-
-            environment = dict(
-                os.environ,
-                **cluster.environment,
-                PATH=BIN + ":" + os.environ["PATH"],
-                LETHE_SERVER=f"http://{cluster.server(1)}",
-            )
-            results = run_script(steps, folder, environment, replace)
+        results = run_with_nodes(nodes, steps)
         for section, faults in faults_by_section(page, results).items():
             runner.run(f"{page}: {section}", check, not faults, "\n".join(faults))
 
