@@ -70,7 +70,7 @@ def test_the_reference_has_a_current_reply_of_each_route(daemon):
             continue
         is_refused, faults = "status" in routes[route].get("x-example", {}), []
         schemas = [
-            content["schema"]
+            content.get("schema", {"type": "object"})
             for status, response in routes[route]["responses"].items()
             for kind, content in contract.resolve(response).get("content", {}).items()
             if kind.endswith("json") and status.startswith("2") != is_refused
