@@ -24,7 +24,7 @@ COPY scripts/release-rocksdb scripts/release-rocksdb
 RUN [ "$ROCKSDB" = system ] || { scripts/install-deps rocksdb && apt-get -q update && scripts/release-rocksdb; }
 COPY . .
 # `make release` takes its packages from this stage.
-RUN make deb
+RUN make deb BUILD=build
 
 # The demo, for a system that cannot build Lethe. scripts/install-deps prints the command.
 FROM build AS demo

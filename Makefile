@@ -29,16 +29,16 @@ endif
 
 empty :=
 comma := ,
-ifneq ($(filter deb deb-% rocksdb bench-compare bench-growth bench-purges bench-restore bench-sick,$(MAKECMDGOALS)),)
+ifneq ($(filter rocksdb bench-compare bench-growth bench-purges bench-restore bench-sick,$(MAKECMDGOALS)),)
 ROCKSDB ?= release
 endif
+DEB_ROCKSDB := $(or $(ROCKSDB),release)
 ROCKSDB ?= system
 ifeq ($(filter system release,$(ROCKSDB)),)
 $(error ROCKSDB must be system or release)
 endif
 SUFFIX := $(if $(SANITIZE),-$(subst $(comma),-,$(SANITIZE)))$(if $(FAILPOINTS),-failpoints)$(if $(FEATURE_LEVEL),-level-$(FEATURE_LEVEL))
-# The package is built in a copy of the tree.
-BUILD ?= build$(if $(filter deb deb-%,$(MAKECMDGOALS)),,$(patsubst %,-%,$(filter release,$(ROCKSDB))))$(SUFFIX)
+BUILD ?= build$(if $(filter release,$(ROCKSDB)),-release)$(SUFFIX)
 # A build for tests compiles only a part of the sources again. All other objects are those of the plain build.
 #   FAILPOINTS=1              sources that contain failpoints or assert_in_tests, and the mutated copies of tests/mutants
 #   SANITIZE=address,...      the programs, but not their tests
@@ -133,7 +133,7 @@ pkg_config = $(shell $(PKG_CONFIG) $(1) $(sort $(foreach r,$(2),$(PACKAGES_$(r))
 ROCKSDB_system := rocksdb
 ROCKSDB_release = $(or $(ROCKSDB_FOLDER),$(error the release build of RocksDB has failed))/rocksdb.pc
 ROCKSDB_FOLDER ?= $(call once,ROCKSDB_FOLDER,$(shell CROSS_COMPILE='$(CROSS_COMPILE)' scripts/release-rocksdb))
-ROCKSDB_TEXT = $(shell $(PKG_CONFIG) --modversion $(ROCKSDB_$(ROCKSDB))), $(ROCKSDB) build
+ROCKSDB_VERSION = $(call once,ROCKSDB_VERSION,$(shell $(PKG_CONFIG) --modversion $(ROCKSDB_$(ROCKSDB))))
 ROCKSDB_LIBS ?= -lrocksdb
 libs = $(patsubst -lrocksdb,$(ROCKSDB_LIBS),$(call pkg_config,--libs,$(1))) -lm $(LDLIBS)
 archives = $(foreach r,$(1),$(BUILD)/lib/$(r).a)
@@ -172,9 +172,10 @@ endif
 ifneq ($(FEATURE_LEVEL),)
 TEST_FLAGS += -DLETHE_FEATURE_LEVEL=$(FEATURE_LEVEL)
 endif
-PACKAGE_FLAGS = $(call once,PACKAGE_FLAGS,$(call pkg_config,--cflags,$(MODULES)) -DLETHE_ROCKSDB='"$(ROCKSDB_TEXT)"')
+PACKAGE_FLAGS = $(call once,PACKAGE_FLAGS,$(call pkg_config,--cflags,$(MODULES)))
 TEST_PACKAGE_FLAGS = $(call once,TEST_PACKAGE_FLAGS,$(call pkg_config,--cflags,tests))
 flags_with = -std=gnu11 -pthread -g $(1) $(WARN) -D_GNU_SOURCE -DLETHE_VERSION='"$(VERSION)"' \
+             -DLETHE_ROCKSDB_VERSION='"$(ROCKSDB_VERSION)"' -DLETHE_ROCKSDB_BUILD='"$(ROCKSDB)"' \
              -iquote src -iquote $(PLAIN)/gen $(PACKAGE_FLAGS) -MMD -MP $(CPPFLAGS) $(CFLAGS)
 CFLAGS_ALL = $(call flags_with,$(BUILD_FLAGS) $(TEST_FLAGS))
 LDFLAGS_ALL = -pthread $(LINK_FLAGS) $(CFLAGS) $(LDFLAGS)

@@ -88,7 +88,8 @@ static int run_printing_action(const struct config *config, enum config_action a
     if (action == CONFIG_HELP)
         config_print_help(&text);
     else if (action == CONFIG_VERSION)
-        buf_printf(&text, "lethed %s (RocksDB %s)\n", LETHE_VERSION, LETHE_ROCKSDB);
+        buf_printf(&text, "lethed %s (RocksDB %s, %s build)\n", LETHE_VERSION, LETHE_ROCKSDB_VERSION,
+                   LETHE_ROCKSDB_BUILD);
     else if (action == CONFIG_ANNOTATED)
         config_print_annotated(&text); /* --print-config --annotated */
     else if (action == CONFIG_PRINT)

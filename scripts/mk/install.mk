@@ -118,14 +118,14 @@ DEB_TREE = $(BUILD)/deb/lethe
 define build_deb
 $(Q)cd $(DEB_TREE) && rm -rf debian && cp -R conf/debian debian && echo '$(1)' >VERSION && \
     sed -i '1s/(.*)/($(subst -,~,$(1)))/' debian/changelog && \
-    env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS ROCKSDB=$(ROCKSDB) $(2) \
+    env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS ROCKSDB=$(DEB_ROCKSDB) $(2) \
     DEB_BUILD_OPTIONS="$${DEB_BUILD_OPTIONS:-nocheck terse}" \
     dpkg-buildpackage --build=binary --no-sign --no-pre-clean --check-builddeps $(if $(DEB_BUILD_OPTIONS),,--build-profiles=nocheck)
 endef
 
 .PHONY: deb deb-lint deb-next deb-check
 deb: ## build the Debian package for this system, in $(BUILD)/deb
-	$(Q)scripts/install-deps build deb $(if $(filter release,$(ROCKSDB)),rocksdb)
+	$(Q)scripts/install-deps build deb $(if $(filter release,$(DEB_ROCKSDB)),rocksdb)
 	$(Q)rm -rf $(BUILD)/deb && mkdir -p $(DEB_TREE)
 	$(Q)cp -R Makefile LICENSE *.md api cmd conf docs scripts src $(wildcard tests) $(DEB_TREE)
 	$(call build_deb,$(VERSION))
