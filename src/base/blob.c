@@ -8,13 +8,23 @@
 #include "base/alloc.h"
 #include "base/check.h"
 
-struct blob *blob_new(size_t len)
+static struct blob *blob_new_with(void *allocate(size_t), size_t len)
 {
     assert(len < (size_t)1 << 31);
-    struct blob *ret = alloc(sizeof(*ret) + len);
+    struct blob *ret = allocate(sizeof(*ret) + len);
     atomic_init(&ret->refs, 1);
     ret->len = (uint32_t)len;
     return ret;
+}
+
+struct blob *blob_new(size_t len)
+{
+    return blob_new_with(alloc, len);
+}
+
+struct blob *blob_new_for_cache(size_t len)
+{
+    return blob_new_with(alloc_for_cache, len);
 }
 
 struct blob *blob_copy(struct bytes bytes)

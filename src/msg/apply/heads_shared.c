@@ -307,7 +307,8 @@ void heads_offer(struct msg *msg, const struct head_offer *offer, struct newest 
         new = NULL;
     }
     if (head != NULL && is_valid_for(msg, head->valid_from, offer->version) && head->last_seq == offer->last.seq) {
-        if (newest.blob != NULL && (head->newest.blob == NULL || newest.first_seq <= head->newest.first_seq)) {
+        bool has_more = head->newest.blob == NULL || newest.first_seq <= head->newest.first_seq;
+        if (newest.blob != NULL && (has_more || offer->has_missing_text)) {
             struct newest old = head->newest;
             head->newest = newest;
             newest = old;

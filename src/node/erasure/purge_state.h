@@ -34,7 +34,7 @@ struct purge_due {
     uint64_t deletes_not_before_ms;
     bool is_urgent;               /* an erasure is not purged */
     bool has_unknown_age;         /* the oldest delete or marker may be much older than oldest_unpurged_ms */
-    bool has_read_deletes;        /* the delete log was read, and no delete was applied since */
+    bool has_read_deletes;        /* the delete log was read, and purge_on_delete has not asked again */
     raft_index marker_read_index; /* the applied index when the purge marker was last read */
 };
 

@@ -137,7 +137,18 @@ START_TEST(an_edit_takes_the_old_text_out_of_the_cache)
 }
 END_TEST
 
-/* One entry comes from writes, and one from a read. */
+START_TEST(a_read_puts_an_edited_text_into_the_cache)
+{
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    rig_fill(&rig, "room", NEWEST_ITEMS_MAX - 1); /* the cache has more than the page */
+    ck_assert_int_eq(rig_edit(&rig, "room", NEWEST_ITEMS_MAX - 1, 1, "public").err, OK);
+    ck_assert_uint_gt(store_reads_of_a_page(&rig, "room"), 0);
+    ck_assert_uint_eq(store_reads_of_a_page(&rig, "room"), 0);
+    rig_close(&rig);
+}
+END_TEST
+
 START_TEST(a_removed_replica_leaves_nothing_in_the_cache)
 {
     struct rig rig = {0};
@@ -256,6 +267,7 @@ Suite *suite_cache(void)
 {
     return UNIT_SUITE("cache", 60, writes_and_reads_fill_the_cache, the_cache_stays_within_its_limit,
                       a_delete_takes_the_text_out_of_the_cache, an_edit_takes_the_old_text_out_of_the_cache,
-                      a_removed_replica_leaves_nothing_in_the_cache, a_slow_reader_cannot_bring_back_a_deleted_message,
+                      a_read_puts_an_edited_text_into_the_cache, a_removed_replica_leaves_nothing_in_the_cache,
+                      a_slow_reader_cannot_bring_back_a_deleted_message,
                       a_slow_reader_cannot_bring_back_an_evicted_head, readers_in_other_threads_get_what_the_rows_have);
 }
