@@ -24,7 +24,9 @@ extern void *mallocx(size_t size, int flags) __attribute__((weak));
 void *alloc_for_cache(size_t size)
 {
     enum { FIRST_ARENA = 1 << 20, NO_THREAD_CACHE = 1 << 8 }; /* MALLOCX_ARENA(0), MALLOCX_TCACHE_NONE */
-    return mallocx == NULL ? alloc(size) : or_abort(mallocx(size == 0 ? 1 : size, FIRST_ARENA | NO_THREAD_CACHE));
+    if (mallocx == NULL)
+        return alloc(size);
+    return or_abort(mallocx(size == 0 ? 1 : size, FIRST_ARENA | NO_THREAD_CACHE));
 }
 
 void *alloc_zero(size_t size)

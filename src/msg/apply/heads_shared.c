@@ -268,9 +268,10 @@ bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct he
     return is_copied;
 }
 
-struct newest head_share_newest(struct msg *msg, uint32_t slot, struct channel channel, struct head_version version)
+struct newest_copy head_share_newest(struct msg *msg, uint32_t slot, struct channel channel,
+                                     struct head_version version)
 {
-    struct newest ret = {0};
+    struct newest_copy ret = {0};
     lock_heads(msg);
     struct head *head = find(msg, slot, channel);
     if (head != NULL && is_valid_for(msg, head->valid_from, version)) {
@@ -282,7 +283,7 @@ struct newest head_share_newest(struct msg *msg, uint32_t slot, struct channel c
 }
 
 /* The caller's reads must have seen the whole snapshot. A row that a read has not waited for looks lost. */
-void heads_offer(struct msg *msg, const struct head_offer *offer, struct newest newest)
+void heads_offer(struct msg *msg, const struct head_offer *offer, struct newest_copy newest)
 {
     bool is_sound = !store_would_have_waited() &&
                     (offer->row == NULL || offer->row->retention.len <= CHANNEL_LIMITS_MAX_BYTES) &&
@@ -309,7 +310,7 @@ void heads_offer(struct msg *msg, const struct head_offer *offer, struct newest 
     if (head != NULL && is_valid_for(msg, head->valid_from, offer->version) && head->last_seq == offer->last.seq) {
         bool has_more = head->newest.blob == NULL || newest.first_seq <= head->newest.first_seq;
         if (newest.blob != NULL && (has_more || offer->has_missing_text)) {
-            struct newest old = head->newest;
+            struct newest_copy old = head->newest;
             head->newest = newest;
             newest = old;
         }

@@ -49,7 +49,7 @@ static uint64_t store_reads_of_a_page(struct rig *rig, const char *name)
 static bool is_cached(struct rig *rig, const char *name, const char *text)
 {
     struct head_version any = {atomic_load(&rig->msg->heads_epoch), UINT64_MAX};
-    struct newest newest = head_share_newest(rig->msg, rig_slot(channel_of(name)), channel_of(name), any);
+    struct newest_copy newest = head_share_newest(rig->msg, rig_slot(channel_of(name)), channel_of(name), any);
     bool ret = newest.blob != NULL && memmem(newest.blob->data, newest.used_bytes, text, strlen(text)) != NULL;
     newest_clear(&newest);
     return ret;

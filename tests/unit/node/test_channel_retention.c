@@ -213,9 +213,11 @@ START_TEST(damaged_channels_do_not_stop_the_expiry_of_others)
     send_to(world, 1, "a", 5);
     send_to(world, 1, "b", 5);
     send_to(world, 1, "c", 5);
+    world_stop(world, 1);                     /* a cached head would spare the check the last message */
     static const uint64_t rows[] = {4, 6, 7}; /* a 5, b 2, b 3 */
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         ck_assert(memdisk_flip(world->machines[1].disk, STORE_MESSAGES, rows[i], 12));
+    test_start(world, 1);
     world_run(world, 15000);
     ck_assert_uint_eq(test_count(world, 1), 2);
     ck_assert_uint_eq(test_send(world, 1, "x"), 6);
