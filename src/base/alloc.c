@@ -20,13 +20,22 @@ void *alloc(size_t size)
 }
 
 extern void *mallocx(size_t size, int flags) __attribute__((weak));
+extern void dallocx(void *ptr, int flags) __attribute__((weak));
+enum { FIRST_ARENA = 1 << 20, NO_THREAD_CACHE = 1 << 8 }; /* MALLOCX_ARENA(0), MALLOCX_TCACHE_NONE */
 
 void *alloc_for_cache(size_t size)
 {
-    enum { FIRST_ARENA = 1 << 20, NO_THREAD_CACHE = 1 << 8 }; /* MALLOCX_ARENA(0), MALLOCX_TCACHE_NONE */
     if (mallocx == NULL)
         return alloc(size);
     return or_abort(mallocx(size == 0 ? 1 : size, FIRST_ARENA | NO_THREAD_CACHE));
+}
+
+void free_for_cache(void *ptr)
+{
+    if (mallocx == NULL)
+        free(ptr);
+    else
+        dallocx(ptr, NO_THREAD_CACHE);
 }
 
 void *alloc_zero(size_t size)

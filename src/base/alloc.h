@@ -13,6 +13,7 @@ void *alloc_zero(size_t size);                /* zeroed */
 void *alloc_array(size_t count, size_t size); /* zeroed; aborts on overflow */
 /* For a cache that all threads fill and evict. jemalloc would otherwise keep room for all of it in each of its arenas. */
 void *alloc_for_cache(size_t size);
+void free_for_cache(void *ptr); /* not free(), which a tool such as valgrind replaces */
 /* Changes the size of an array; aborts on overflow. */
 void *alloc_resize(void *ptr, size_t count, size_t size);
 /* Ensures that an array with `count` elements has capacity for one more, by doubling *capacity if necessary. Returns

@@ -55,7 +55,7 @@ struct blob *blob_ref(struct blob *blob)
     return blob;
 }
 
-void blob_unref(struct blob *blob)
+static void blob_unref_with(void release(void *), struct blob *blob)
 {
     if (blob == NULL)
         return;
@@ -64,5 +64,15 @@ void blob_unref(struct blob *blob)
     unsigned refs_before = atomic_fetch_sub_explicit(&blob->refs, 1, memory_order_acq_rel);
     assert(refs_before > 0);
     if (refs_before == 1)
-        free(blob);
+        release(blob);
+}
+
+void blob_unref(struct blob *blob)
+{
+    blob_unref_with(free, blob);
+}
+
+void blob_unref_for_cache(struct blob *blob)
+{
+    blob_unref_with(free_for_cache, blob);
 }
