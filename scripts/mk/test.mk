@@ -37,7 +37,7 @@ sanitized-programs: unit-programs fuzz-programs fuzz-api-programs $(SIM_PROGRAMS
 threaded-programs: $(addprefix $(BUILD)/unit/,$(THREADED_MODULES) $(patsubst %/,%,$(dir $(THREADED_SUITES))))
 
 # The tests with running nodes mostly wait. So they begin first, and the unit tests are compiled meanwhile.
-test: ## five minutes: install what is missing, build, and test units, scenarios, the API, the clients and the requirements
+test: ## seven minutes: install what is missing, build, and test units, scenarios, the API, the clients and the requirements
 	$(Q)scripts/install-deps build test
 	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs" \
 	    --then api-check \
@@ -46,7 +46,7 @@ test: ## five minutes: install what is missing, build, and test units, scenarios
 
 # The first five groups mostly wait, and the others use the processors that are idle meanwhile. Each build folder with a
 # sanitizer belongs to one group. The numbers are small, because more of the same finds little: `make soak` runs more.
-test-all: ## a quarter of an hour: install more tools, and run the tests of CI that `make test` leaves out
+test-all: ## 25 minutes: install more tools, and run the tests of CI that `make test` leaves out
 	$(Q)scripts/install-deps build test test-all
 	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: -j$(JOBS) mutant-programs" \
 	    --then cluster \
@@ -57,14 +57,15 @@ test-all: ## a quarter of an hour: install more tools, and run the tests of CI t
 	    -- recovery-check "unit T=$(FULL_DISK_TEST)" "nice: lint" "nice: lint-check" "nice: sim N=300" "nice: sim-rocks N=20" \
 	    -- "nice: build: $(ASAN) -j$(JOBS) sanitized-programs" fuzz-api "nice: $(ASAN) unit-but-slow ROUNDS=0.2" \
 	       "nice: $(ASAN) fuzz-replay" "nice: $(ASAN) sim N=20" \
-	    -- "nice: mutants-quick" "nice: build: $(TSAN) -j$(JOBS) threaded-programs" "$(TSAN) unit-threads ROUNDS=0.2"
+	    -- "nice: mutants-quick"
 
 # With sanitizers, the unit tests of these take minutes. The simulator and fuzz-api run their code with sanitizers too.
 SLOW_MODULES := node store msg
-test-again: ## repeat the API tests through a node without a replica and the slow unit tests with sanitizers; test 30 days and Prosody
+test-again: ## repeat the API tests through a node without a replica and more unit tests with sanitizers; test 30 days and Prosody
 	$(Q)scripts/install-deps build test test-all
 	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: $(ASAN) -j$(JOBS) $(SLOW_MODULES:%=$(BUILD)-address-undefined/unit/%)" \
 	    --then forwarded-check prosody-check -- "year DAYS=30 SEED=1" \
+	    -- "nice: build: $(TSAN) -j$(JOBS) threaded-programs" "$(TSAN) unit-threads ROUNDS=0.2" \
 	    -- $(foreach module,$(SLOW_MODULES),"nice: $(ASAN) unit T=$(module) ROUNDS=0.2")
 
 .PHONY: unit-but-slow
