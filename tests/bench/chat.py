@@ -627,7 +627,8 @@ messages in step 2, and PostgreSQL's page across a deleted range passes dead ind
 
 A **whole chat** has 48 % single sends, 45 % newest pages, 5 % pages of old history and 2 % deletes of one message, with
 the costs of step 2. Each write adds its share of the flush or checkpoint of step 3, and each delete its share of the
-purge or vacuum. PostgreSQL's checkpoint also has what step 1 has left.
+purge or vacuum. Both pay more than they owe: PostgreSQL's checkpoint also has what step 1 has left, and Lethe's flush
+is a compaction of all tables, which does a part of the purge's work.
 
 Every node of Lethe reads the messages at the edges of a delete, for its digest of the data. Only the leader has served
 pages before, so the other nodes usually load and decompress a block. A restart includes a checkpoint in PostgreSQL, so
