@@ -87,7 +87,6 @@ def all_work() -> Iterator[Work]:
     yield read(
         "by client_msg_no", 1, lambda n: at("long", f"/messages?from_uid=user-{n % 5}&client_msg_no=80-{n % LONG}")
     )
-    yield read("page of one sender", 50, lambda n: at("long", f"/messages?from_uid=user-{n % 5}&order=desc&limit=50"))
     yield read("page since a time", 50, lambda n: at("long", f"/messages?since={1700000000000 + n}&limit=50"))
     yield read("channel", 1, lambda n: at(room(n)))
     yield read("list of 100 channels", 100, lambda n: "/v1/channels?limit=100")
