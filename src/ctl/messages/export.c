@@ -5,13 +5,14 @@
  * existed when its first page was read. So it ends even if messages keep arriving, for example from an import of its
  * own output.
  *
- * `export` reads each channel page by page. The server cannot tell these from other reads, so one request says that an
+ * `export` reads channels page by page, or small ones in groups. The server cannot tell these from other reads, so one request says that an
  * export begins, for the audit log. `messages export` reads one stream of the messages that a selector matches. Each
  * line of that stream has a cursor, with which a new request can continue after that line. */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
 #include "ctl/common/users.h"
+#include "ctl/messages/export_group.h"
 #include "ctl/messages/settings.h"
 #include "sys/clock.h"
 #include "sys/file.h"
@@ -31,6 +32,7 @@ struct export
     struct buf path, line;
     uint64_t message_count, damaged_count;
     uint64_t held_channel_count; /* how many of the listed channels are under a legal hold */
+    struct export_group group;   /* the listed channels that are not written yet */
     /* The channel that is being exported: */
     const struct ctl_channel *channel; /* borrowed */
     const json_t *listed_description;  /* borrowed; the channel's item in the reply to /v1/channels, or NULL */
@@ -171,8 +173,25 @@ static void make_page_path(struct export *export, const struct ctl_channel *chan
         client_url_append_query(&export->path, "consistency", flags->consistency);
 }
 
-/* Writes the limits of a channel, and then its messages and gaps, page by page. */
-static int export_channel(struct export *export, const struct ctl_channel *channel)
+/* Like write_item, for a channel whose gaps are all deleted. arg is the struct export. */
+static void write_item_of_whole(const struct ctl_item *item, void *arg)
+{
+    write_item(item->gap == NULL ? item : &(struct ctl_item){item->start, item->end, .gap = "deleted"}, arg);
+}
+
+/* Writes the messages and gaps of a channel that its group has read. */
+static int export_whole(struct export *export, const struct jvalue *whole)
+{
+    export->to_seq = client_json_u64(whole, "last_seq", 0);
+    uint64_t next_seq = ctl_each_seq(whole, /* next_seq */ 1, write_item_of_whole, export);
+    if (next_seq <= export->to_seq)
+        write_item(&(struct ctl_item){.start = next_seq, .end = export->to_seq, .gap = "deleted"}, export);
+    client_progress_set(&export->progress, export->message_count);
+    return export->code;
+}
+
+/* Writes the limits of a channel, and then its messages and gaps: from `whole`, or if that is NULL, page by page. */
+static int export_channel(struct export *export, const struct ctl_channel *channel, const struct jvalue *whole)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     uint64_t from_seq = flags->has_from_seq ? flags->from_seq : 1;
@@ -184,6 +203,8 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
     export->code = ctl_export_limits(export->ctl, channel, export->listed_description, &export->line);
     if (export->code == CTL_OK)
         export->code = output_lines(export);
+    if (whole != NULL)
+        return export_whole(export, whole);
 
     export->ctl->begins_export = !flags->is_all; /* with --all, the list of channels has said it */
     for (bool has_next_page = true; export->code == CTL_OK && has_next_page;) {
@@ -219,15 +240,27 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
     return export->code;
 }
 
-/* The callback for each item of the reply to /v1/channels: exports that channel. */
-static int export_listed_channel(const json_t *listed, void *arg)
+/* Exports the channel of an item of the reply to /v1/channels. */
+static int export_listed_channel(const json_t *listed, const struct jvalue *whole, void *arg)
 {
     struct export *export = arg;
     const struct ctl_channel channel = {(uint8_t)jtree_get_u64(listed, "channel_type", 0),
                                         jtree_get_text(listed, "channel_id", "")};
     export->listed_description = listed;
     export->held_channel_count += jtree_get_bool(listed, "held", false);
-    return export_channel(export, &channel);
+    return export_channel(export, &channel, whole);
+}
+
+/* The callback for each item of the reply to /v1/channels. A group can read only whole channels, and linearizably. */
+static int add_listed_channel(const json_t *listed, void *arg)
+{
+    struct export *export = arg;
+    const struct ctl_flags *flags = &export->ctl->flags;
+    if (flags->consistency != NULL || flags->has_from_seq || flags->has_to_seq)
+        return export_listed_channel(listed, /* whole */ NULL, export);
+
+    bool is_full = export_group_add(&export->group, listed);
+    return is_full ? export_group_visit(export->ctl, &export->group, export_listed_channel, export) : CTL_OK;
 }
 
 /* Exports each channel that --channel-type and --channel-prefix select. */
@@ -243,7 +276,10 @@ static int export_matching_channels(struct export *export)
 
     export->ctl->begins_export = true;
     int code = ctl_each_list_item(export->ctl, buf_string(&path), "channels", /* limit */ UINT64_MAX,
-                                  export_listed_channel, export, /* ret_has_more_items */ NULL);
+                                  add_listed_channel, export, /* ret_has_more_items */ NULL);
+    if (code == CTL_OK)
+        code = export_group_visit(export->ctl, &export->group, export_listed_channel, export);
+    export_group_done(&export->group);
     buf_done(&path);
     return code;
 }
@@ -333,7 +369,7 @@ int ctl_run_export(struct ctl *ctl)
 
     int code = open_output(&export, ctl);
     if (code == CTL_OK)
-        code = has_channel ? export_channel(&export, &channel) : export_all(&export);
+        code = has_channel ? export_channel(&export, &channel, /* whole */ NULL) : export_all(&export);
     code = close_output(&export, code);
 
     if (code == CTL_OK && export.damaged_count > 0)

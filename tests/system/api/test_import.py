@@ -488,6 +488,31 @@ def test_export_and_import_give_the_same_store(_daemon):
         ctl(target, "check")
 
 
+def test_small_channels_are_exported_in_groups(_daemon):
+    """With --consistency, each channel is read by itself. That must give the same lines."""
+    with Daemon("--cluster-slot-count", "3") as source:
+        fill_store(Client(source))
+        messages = [
+            {"channel_type": 2, "channel_id": f'small "{room}"', "payload": "x" * (9000 if room % 400 == 0 else room)}
+            for room in range(1200)
+            for _ in range(3)
+        ]
+        for first in range(0, len(messages), 900):
+            source.ask("POST", "/v1/messages:batch", {"messages": messages[first:][:900]}, expect=200)
+        for room, seqs in enumerate(([1], [2], [3], [1, 2], [1, 3], [2, 3], [1, 2, 3]), 1):
+            source.ask("POST", f"/v1/channels/2/small%20%22{room}%22/deletes", {"seqs": seqs}, expect=200)
+        source.ask("PUT", "/v1/channels/2/small%20%229%22/messages/2", {"payload": {"a": 1}, "expected_version": 1})
+
+        def requests():
+            lines = source.ask("GET", "/metrics").body.decode().splitlines()
+            return sum(float(line.split()[-1]) for line in lines if line.startswith("lethe_http_requests_total"))
+
+        before = requests()
+        lines = ctl(source, "export", "--all").stdout
+        check(0 < requests() - before < 600, f"{requests() - before} requests")
+        equal(lines.splitlines(), ctl(source, "export", "--all", "--consistency", "linearizable").stdout.splitlines())
+
+
 def test_a_range_that_is_null_is_no_hole(daemon):
     line = json.dumps({"payload": "a", "message_seq": 1, "deleted_range": None, "skipped_range": None})
     for stored in (1, 0):
