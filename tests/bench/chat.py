@@ -1,5 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The part of bench-compare that plays the same chat on Lethe and on PostgreSQL, and counts what it costs them."""
+"""bench-chat: plays the same chat on three nodes of Lethe and of PostgreSQL, and counts what it costs them.
+
+    python3 -m tests.bench.chat [--millions N] [--rounds N] [--only lethe] [--against LETHED]
+
+docs/benchmarks.md describes the method. Nothing else should run on the machine.
+"""
+import argparse
 import collections
 import contextlib
 import glob
@@ -16,7 +22,6 @@ import time
 
 from tests import lib
 
-from . import chart
 from .nodes import (
     Nodes,
     add_cost,
@@ -32,7 +37,7 @@ from .nodes import (
 
 FILES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "postgresql")
 MEMORY = "1GiB"  # as in postgresql.conf
-BATCH, STEP, CLIENTS, MEASURED = 1000, 1000000, 32, 10000
+NODES, BATCH, STEP, CLIENTS, MEASURED = 3, 1000, 1000000, 32, 10000
 ROOMS, PAGE = 200000, 50  # as in load/chat.h
 SHORT_RANGE, LONG_RANGE, LONG_CLIENTS = 100, 10000, 8
 WARM_UP = {"send": 0.5, "recent": 2, "page": 2, "delete": 0.5}  # requests before the first round, relative to a round
@@ -101,10 +106,12 @@ class Lethe(contextlib.ExitStack):
         return self.nodes.settle_tables()
 
     def flush(self):
-        self.nodes.flush()
+        """No route only flushes, but each compaction begins with it. That of the delete log adds the least."""
+        for node in self.nodes.nodes:
+            self.nodes.wait_saved(node, 900, family="delete_log")
 
     def end_fill(self):
-        self.flush()  # or a later request would cause the flush of the batches, and its compactions
+        self.nodes.flush()  # or a later request would cause the flush of the batches, and its compactions
 
     def before_rounds(self):
         pass
@@ -477,18 +484,11 @@ def play_in_turn(systems, size, rounds):
     return figures
 
 
-def measure(names, counts, sizes, rounds, others=()):
-    """Returns the report, with a run for each number of nodes and each size. sizes: in messages. others: the paths of
-    other builds of lethed, which are also their names."""
-    runs = [{"nodes": count, "messages": size} for count in counts for size in sizes]
-    for run in runs:
-        with contextlib.ExitStack() as stack:
-            systems = [system for system in (Postgresql(), Lethe()) if system.name in names]
-            systems += [Lethe(name=path, program=path) for path in others]
-            for system in systems:
-                stack.enter_context(system).start(run["nodes"])
-            run.update(play_in_turn(systems, run["messages"], rounds))
-    return {"machine": machine(), "rounds": rounds, "runs": runs}
+def measure(systems, size, rounds):
+    with contextlib.ExitStack() as stack:
+        for system in systems:
+            stack.enter_context(system).start(NODES)
+        return play_in_turn(systems, size, rounds)
 
 
 def with_spread(values):
@@ -502,163 +502,50 @@ def with_spread(values):
     return middle + f" ({lowest} to {highest})" * (lowest != highest)
 
 
-def values_of(run, name, kind, key):
-    rows = run.get(name, {}).get(kind, [])
-    # The kernel's count of written bytes can take a small change for a whole large page. This is what write() got.
-    return [row["passed_bytes"] / 1e6 if key == "passed_mb" else row[key] for row in rows]
-
-
-def ratio(run, kind, key, against="postgresql"):
-    """Lethe's median divided by that of the other system, or None if the run lacks a system or the divisor is 0."""
-    own, other = (values_of(run, name, kind, key) for name in ("lethe", against))
-    return statistics.median(own) / statistics.median(other) if own and other and statistics.median(other) else None
-
-
-def ratio_range(ratios):
-    lowest, highest = f"{min(ratios):.2f}", f"{max(ratios):.2f}"
-    return f"{lowest} x" if lowest == highest else f"{lowest} to {highest} x"
-
-
-def nodes_text(count):
-    return "1 node" if count == 1 else f"{count} nodes"
-
-
-def table(run, heading, rows, against="postgresql", label="PostgreSQL"):
-    lines = ["", f"| {heading} | Lethe | {label} | Lethe / {label} |", "|---|--:|--:|--:|"]
-    for kind, key, title in rows:
-        own, other = (values_of(run, name, kind, key) for name in ("lethe", against))
-        relative = ratio(run, kind, key, against)
-        text = "–" if relative is None else chart.times(relative)
-        lines.append(f"| {title} | {with_spread(own)} | {with_spread(other)} | {text} |")
-    return lines
-
-
-def table_against(run, path):
-    """Compares Lethe with another build."""
-    kinds = {**WHOLE_KINDS, **KINDS, **{kind: f"{title}, cold" for kind, title in COLD_KINDS.items()}}
-    rows = [(kind, "cpu_us", f"{title}, CPU µs") for kind, title in kinds.items()]
-    rows += [("cleanup", "cpu_s", "purge, CPU seconds"), ("cleanup", "passed_mb", "purge, MB written")]
-    rows += [("cleanup", "peak_mib", f"peak memory of a node with {MEMORY}, MiB")]
-    return table(run, run_text(run), rows, path, path)
-
-
-def run_text(run):
-    return f"{nodes_text(run['nodes'])}, {run['messages']:,} messages"
-
-
-def tables(run):
-    sizes = [
-        ("batch", "written_bytes", "bytes written for a message in a batch"),
-        ("delete", "read_bytes", "bytes read from the disk for a delete of one message, warm"),
-        ("cold_delete", "read_bytes", "the same, cold"),
-        ("batch", "table_bytes", "bytes that a message takes on one node, with indexes"),
-        ("batch", "log_mib", "write-ahead and replication logs of one node, MiB"),
+def print_table(figures):
+    """Prints the medians of Lethe, and of each other system with the ratio of Lethe to it."""
+    cold = {kind: f"{title}, cold" for kind, title in COLD_KINDS.items()}
+    rows = [(kind, "cpu_us", 1, f"{title}, CPU µs") for kind, title in (WHOLE_KINDS | KINDS | cold).items()]
+    rows += [
+        ("checkpoint", "cpu_s", 1, "flush or checkpoint, CPU seconds"),
+        ("cleanup", "cpu_s", 1, "purge or vacuum, CPU seconds"),
+        # The kernel's count of written bytes can take a small change for a whole large page. This is what write() got.
+        ("cleanup", "passed_bytes", 1e6, "purge or vacuum, MB written"),
+        ("batch", "written_bytes", 1, "bytes written for a message in a batch"),
+        ("batch", "table_bytes", 1, "bytes that a message takes on one node"),
+        ("cleanup", "peak_mib", 1, f"peak memory of a node with {MEMORY} of caches, MiB"),
     ]
-    cleanup = [
-        ("cleanup", "cpu_s", "CPU time, seconds"),
-        ("cleanup", "passed_mb", "MB written"),
-        ("cleanup", "seconds", "duration, seconds"),
-    ]
-    deleted = max(
-        row["range_messages"] for name in ("lethe", "postgresql") for row in run.get(name, {}).get("cleanup", [])
-    )
-    return [
-        "",
-        f"**{run_text(run)}.** The deletes of rooms and ranges cover {deleted:,} messages in all.",
-        *table(run, "CPU time, µs", [(kind, "cpu_us", title) for kind, title in WHOLE_KINDS.items()]),
-        *(
-            line
-            for data, kinds in (("warm data", KINDS), ("cold data", COLD_KINDS))
-            for key, unit in (("per_second", "per second"), ("cpu_us", "CPU time, µs"))
-            for line in table(run, f"{data}: {unit}", [(kind, key, title) for kind, title in kinds.items()])
-        ),
-        *table(run, "disk", sizes),
-        *table(run, "the later purge or vacuum", cleanup),
-    ]
+    others = [name for name in figures if name != "lethe"]
+    print("| | lethe |" + "".join(f" {name} | ratio |" for name in others))
+    print("|---|--:|" + "--:|--:|" * len(others))
+    for kind, key, unit, title in rows:
+        values = {name: [row[key] / unit for row in own[kind] if row[key] is not None] for name, own in figures.items()}
+        cells = [title, with_spread(values["lethe"])]
+        for name in others:
+            ratio = values[name] and f"{statistics.median(values['lethe']) / statistics.median(values[name]):.2f}"
+            cells += [with_spread(values[name]), ratio or "–"]
+        print(f"| {' | '.join(cells)} |")
 
 
-def chart_groups(report):
-    """For chart.draw: the last run, which has the most nodes and messages, if it has both systems."""
-    run = report["runs"][-1]
-    if "lethe" not in run or "postgresql" not in run:
-        return []
-    warm, cold = (
-        [(title, ratio(run, kind, "per_second"), ratio(run, kind, "cpu_us")) for kind, title in kinds.items()]
-        for kinds in (KINDS, COLD_KINDS)
-    )
-    warm.append(
-        ("the later purge, against VACUUM", 1 / ratio(run, "cleanup", "seconds"), ratio(run, "cleanup", "cpu_s"))
-    )
-    busy = "" if report["is_quiet"] else ", on a busy machine"
-    return [
-        (f"PostgreSQL, warm data: a chat in memory, {run_text(run)}{busy}", warm),
-        (f"PostgreSQL, cold data: the same chat from the disk, after a restart{busy}", cold),
-    ]
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--millions", type=float, default=4, help="messages in the store (default: 4)")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--only", choices=["lethe"], help="leave PostgreSQL out")
+    parser.add_argument("--against", action="append", default=[], help="the path of another lethed, which plays too")
+    options = parser.parse_args()
+    systems = [Lethe(), *(Lethe(name=path, program=path) for path in options.against)]
+    programs = [lib.LETHED, *options.against]
+    if not options.only:
+        if postgresql_folder() is None:
+            raise SystemExit("bench-chat: PostgreSQL is missing; run scripts/install-deps bench")
+        systems.append(Postgresql())
+        programs.append(os.path.join(postgresql_folder(), "postgres"))
+
+    figures = measure(systems, round(options.millions * 1e6), options.rounds)
+    print(machine(), *(lib.run([program, "--version"], 60)[1].strip() for program in programs), "", sep="\n")
+    print_table(figures)
 
 
-METHOD = f"""\
-Both systems get the same messages, those of the load generator `lethe-bench chat`. There are 200,000 rooms with five
-writers each. Some rooms are busy: a thousandth of them gets a tenth of the messages. A message has about 70 bytes of
-text, and an id of 32 hex digits by which a retry is recognized. Both systems keep a record of each delete.
-
-The benchmark has four steps. The two systems take turns after each measurement.
-
-1. Four clients fill the store with batches of 1,000 messages over all rooms. Before that, a few additional rooms get
-   the messages for the ranges of 10,000. The size of the store does not include these.
-2. In each round with **warm data**, {CLIENTS} clients make up to {MEASURED:,} requests of each kind, and {LONG_CLIENTS}
-   clients delete the ranges of 10,000. The ranges of 100 are spread over the busy rooms. A page has up to 50 messages.
-   Before each measurement, the system finishes its background work, and its data files are read into the kernel's
-   cache.
-3. Both bring their data files up to date, with a flush or a checkpoint. Then Lethe runs one routine purge, and
-   PostgreSQL one `VACUUM` with a checkpoint. They do not achieve the same: after the purge no file has the deleted
-   text, but [after `VACUUM` some do](#an-erasure-in-postgresql). After a restart, clients read only newest pages.
-4. Each round with **cold data** begins with a restart of all nodes, which empties their own caches. A few requests
-   open the connections. Then the clients make up to {COLD_SHARE * MEASURED:,.0f} requests of each kind. Before each
-   measurement, the data files are evicted from the kernel's cache.
-
-PostgreSQL gets prepared statements over persistent connections, with one round trip for each request. Its schema,
-statements and settings are in `tests/bench/postgresql`. With three nodes, it has two standbys, of which one must have
-synced each commit. Its clients ask the primary, and those of Lethe ask the leader of the room once they know it. Each
-node has {MEMORY[:-3]} GiB for its caches.
-
-CPU time and bytes written are sums over all nodes. They include the background work that falls into a measurement, such
-as the merging of data files in Lethe. The cost of a delete does not include step 3. So autovacuum is off for the
-messages in step 2, and PostgreSQL's page across a deleted range passes dead index entries.
-
-A **whole chat** has 48 % single sends, 45 % newest pages, 5 % pages of old history and 2 % deletes of one message, with
-the costs of step 2. Each write adds its share of the flush or checkpoint of step 3, and each delete its share of the
-purge or vacuum. Both pay more than they owe: PostgreSQL's checkpoint also has what step 1 has left, and Lethe's flush
-is a compaction of all tables, which does a part of the purge's work.
-
-Every node of Lethe reads the messages at the edges of a delete, for its digest of the data. Only the leader has served
-pages before, so the other nodes usually load and decompress a block. A restart includes a checkpoint in PostgreSQL, so
-in step 4 it logs a whole page for the first change of that page.
-"""
-ABOUT_BUSY = """\
-**Other programs ran on the machine.** The rates therefore vary widely, so compare the CPU times. An idle machine can
-give other ratios for those too.
-"""
-
-
-def page_lines(report):
-    lines = ["## A chat, compared with PostgreSQL", "", METHOD]
-    lines += [] if report["is_quiet"] else [ABOUT_BUSY]
-    if report["rounds"] == 1:
-        lines.append("Each figure was measured once.")
-    else:
-        lines.append("Steps 1 and 3 ran once.")
-        lines.append(f"The other figures are medians of {report['rounds']} rounds, with their range in parentheses.")
-
-    for run in report["runs"]:
-        lines += tables(run)
-    return lines + [""]
-
-
-def origin_lines(title, origin, *notes):
-    """Says where and how the figures of a section were measured."""
-    items = [f"Machine: {origin['machine']}", f"Command: `{origin['command']}`", *notes]
-    if "others_percent" in origin:
-        items.append(f"CPU time of the machine used by other programs and the kernel: {origin['others_percent']:.0f} %")
-    if not origin.get("is_quiet", True):
-        items.append("Other programs ran on the machine, so times are less reliable than byte counts")
-    return [f"{title}:", "", *(f"- {item}" for item in items), ""]
+if __name__ == "__main__":
+    main()

@@ -157,11 +157,11 @@ class Cluster:
         return wait_until(settled, timeout, "all replicas are normal and equal", pause=0.15, ignore=Failure)
 
     @staticmethod
-    def wait_saved(node, timeout=PATIENCE):
+    def wait_saved(node, timeout=PATIENCE, family="default"):
         """Has the node write the rows in its memory to tables."""
 
         def compact():  # each compaction begins with it; another one may be running
-            return node.ask("POST", "/v1/admin/compactions", {"family": "default"}, expect=202).json
+            return node.ask("POST", "/v1/admin/compactions", {"family": family}, expect=202).json
 
         job = wait_until(compact, timeout, f"node {node.id} starts a compaction", ignore=Failure)
         job = wait_job(node, f"/v1/jobs/{job['id']}", timeout)
