@@ -129,6 +129,7 @@ func (c *Client) delete(ctx context.Context, channel string, s selection, option
 	if o.Clamp && s.Ranges == nil {
 		return Deleted{}, invalid("Clamp is only for DeleteRanges")
 	}
+	var last *attempts
 	run := func(s selection, isDry bool) (Deleted, error) {
 		body := struct {
 			selection
@@ -140,7 +141,10 @@ func (c *Client) delete(ctx context.Context, channel string, s selection, option
 			e = &effect{isHarmlessLate: true} // it names seqs, which are never used again
 		}
 		r := &request{method: http.MethodPost, path: path, header: header, body: &body}
-		return c.fetch(ctx, r, e, func(d *Deleted) bool { return d.Ranges != nil })
+		last = c.newAttempts(e)
+		return last.fetch(ctx, r, timeDecoding, func(d *Deleted, _ http.Header) (Deleted, bool) {
+			return *d, d.Ranges != nil
+		})
 	}
 
 	if isFixed := (s.Seqs != nil || s.Ranges != nil) && !s.Clamp; isFixed || o.DryRun {
@@ -150,14 +154,34 @@ func (c *Client) delete(ctx context.Context, channel string, s selection, option
 	if planned.DryRun = false; err != nil || len(planned.Ranges) == 0 {
 		return planned, err
 	}
-	// With Clamp, it also succeeds if the channel was forgotten meanwhile.
-	deleted, err := run(selection{Ranges: planned.Ranges, Clamp: true}, false)
-	if errors.Is(err, ErrOutcomeUnknown) {
-		problemOf(err).Ranges = planned.Ranges
-	} else if err == nil {
-		deleted.Period = planned.Period
+	deleteRanges := func(ranges []SeqRange) (Deleted, error) {
+		// With Clamp, it also succeeds if the channel was forgotten meanwhile.
+		deleted, err := run(selection{Ranges: ranges, Clamp: true}, false)
+		if errors.Is(err, ErrOutcomeUnknown) {
+			problemOf(err).Ranges = ranges
+		} else if err == nil {
+			deleted.Period = planned.Period
+		}
+		return deleted, err
 	}
-	return deleted, err
+	deleted, err := deleteRanges(planned.Ranges)
+
+	// What arrived after the dry run, such as the end of a streamed answer, must not outlive the rest.
+	isOpen := (s.Keep != nil && *s.Keep == 0) || (s.Since != "" && s.Before == "")
+	hasNew := deleted.LastSeq > planned.Ranges[len(planned.Ranges)-1].End
+	if err != nil || !isOpen || o.IfMatch != nil || last.hasFailed || !hasNew {
+		return deleted, err
+	}
+	whole, err := deleteRanges([]SeqRange{{Start: planned.Ranges[0].Start, End: deleted.LastSeq}})
+	if err != nil {
+		return Deleted{}, err
+	}
+	if whole.DeleteID == "" {
+		return deleted, nil
+	}
+	whole.DeletedCount += deleted.DeletedCount
+	whole.AlreadyDeletedCount -= deleted.DeletedCount
+	return whole, nil
 }
 
 // A DeleteRecord is an entry of the delete log.

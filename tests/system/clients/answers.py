@@ -258,6 +258,30 @@ def test_a_delete_overtakes_a_request(nodes, call):
         equal((talk.outcome, [call("channel", talk.channel)["last_seq"]]), (DELETED, last_seqs), name)
 
 
+def test_an_answer_that_ends_within_a_clear_goes_too(nodes, call):
+    """A clear selects its messages first. Here the answer is stored between its two requests."""
+
+    def is_delete(_method, _target, body):
+        return "ranges" in body
+
+    for method, arguments in ("clear", []), ("delete_since", ["2001-02-03"]):
+        talk = Talk(nodes, call, f"within-{method}")
+        answer = after(lambda: talk.send("secret", from_uid="bot"))
+        with proxied(nodes, call, fault_for=once(is_delete, answer)):
+            deleted = call(method, talk.channel, *arguments)
+        equal((talk.payloads(), deleted["deleted_count"], deleted["already_deleted_count"]), ([], 2, 0), method)
+        equal(deleted["ranges"], [{"start_seq": talk.seq, "end_seq": talk.seq + 1}])
+
+    def refuse_and_ask(_forward):
+        talk.send("new")
+        return refusal(503, "no_leader")(None)
+
+    talk.send("old")
+    with proxied(nodes, call, fault_for=once(is_delete, refuse_and_ask)):
+        call("clear", talk.channel)
+    equal(talk.payloads(), ["new"], "after a retry")
+
+
 def test_what_an_erasure_has_not_selected_is_erased_too(nodes, call):
     """An erasure selects its messages first. Here the answer is stored before it removes them."""
     talk = Talk(nodes, call, "missed")

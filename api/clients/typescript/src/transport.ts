@@ -240,7 +240,7 @@ function cacheOption(): RequestInit {
 export class Attempts {
   node: number;
   private isUnknown = false;
-  private isRetry = false;
+  isRetry = false;
   private end?: number;
   private pause = FIRST_PAUSE;
 
