@@ -7673,7 +7673,8 @@ components:
         The ETag of the channel. If the channel has changed since, the request is refused (412). `*` only requires that
         the channel has a message now, so it keeps a late answer out of a deleted conversation (412 `channel_empty`).
         `*` passes again once a deleted channel has a new message, so give each conversation its own channel, or use the ETag.
-        A batch needs `atomic` for this header.
+        While a job that selects such messages runs, a send with this header gets 503 `busy`, so that it cannot outlive
+        the conversation. A batch needs `atomic` for this header.
       schema:
         type: string
     lethe_export:

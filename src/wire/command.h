@@ -52,7 +52,9 @@ enum command_flag {
      * their user. An erasure finds these channels through them. */
     COMMAND_KEEPS_NAMED = 64,
     /* Level 2. The BEGIN of a job: it leaves marks. APPEND: no mark has covered its messages. Both have `marks_index`. */
-    COMMAND_MARKED = 128
+    COMMAND_MARKED = 128,
+    /* APPEND, level 2: a part with the condition of an If-Match is refused while a running job selects such messages */
+    COMMAND_YIELDS = 256
 };
 
 /* The consumers that one limited token may have. A consumer outlasts its token, so one token must not use up

@@ -298,7 +298,7 @@ static struct blob *encode_group(struct request *req, const struct batch_request
     assert(err == OK); /* read_if_match_header has checked the condition */
 
     struct command command = {.kind = COMMAND_APPEND,
-                              .flags = batch->is_atomic ? COMMAND_ATOMIC : 0,
+                              .flags = batch->is_atomic ? COMMAND_ATOMIC | etag_append_flags(req, &batch->if_match) : 0,
                               .append = {.parts = parts, .parts_count = group->parts_count}};
     erased_check_stamp(&batch->erased, &command);
     return command_encode(&command);

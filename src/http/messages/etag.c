@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "wire/level.h"
+
 /* Formats the ETag of a channel, in hex: "<last_seq>-<delete_version>". A held channel gets the suffix "-h", so that
  * a cache notices when the hold is lifted. If-Match ignores the suffix. */
 static void format_channel_etag(char *ret_text, size_t size, uint64_t last_seq, uint64_t delete_version, bool is_held)
@@ -85,6 +87,11 @@ enum err etag_add_condition(const struct etag *etag, struct command_part *part, 
     part->expected_last_seq = etag->last_seq;
     part->expected_delete_version = etag->delete_version;
     return OK;
+}
+
+uint16_t etag_append_flags(const struct request *req, const struct etag *etag)
+{
+    return etag->kind != ETAG_NONE && node_level_is_reached(http_node(req->http), WIRE_LEVEL_2) ? COMMAND_YIELDS : 0;
 }
 
 enum err etag_parse_if_match(const struct request *req, struct etag *ret, struct why *why)

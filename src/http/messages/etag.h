@@ -35,6 +35,8 @@ bool etag_matches_message(const struct request *req, const struct msg_message *m
  *
  * Errors: ERR_BAD_PARAMETER if the client also gave expected_last_seq, and the ETag has another last seq */
 MUST_USE enum err etag_add_condition(const struct etag *etag, struct command_part *part, struct why *why);
+/* Returns the flags that the APPEND of a send with this If-Match needs. */
+uint16_t etag_append_flags(const struct request *req, const struct etag *etag);
 /* Parses If-Match. Without that header, ret->kind is ETAG_NONE.
  * Errors: ERR_BAD_PARAMETER  it is not a single ETag of a channel, nor "*" */
 MUST_USE enum err etag_parse_if_match(const struct request *req, struct etag *ret, struct why *why);

@@ -538,6 +538,8 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
                 given_ms, bound_ms);
     else if (result->err == ERR_TOO_LARGE)
         why_set(ret_why, result->err, "the batch repeats too many large stored messages: send fewer at once");
+    else if (result->err == ERR_BUSY)
+        why_set(ret_why, result->err, "a job or a block has changed what may be stored here: send the message again");
     else if (result->err == ERR_SEQ_TAKEN)
         why_set(ret_why, result->err, "the channel has or had another message at seq %" PRIu64, seq);
     else if (result->err == ERR_SEQ_SKIPPED && !is_import_with_seq)

@@ -150,7 +150,9 @@ static enum err start_append(struct request *req, struct send *send, struct why 
     if (err != OK)
         return err;
 
-    struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
+    struct command command = {.kind = COMMAND_APPEND,
+                              .flags = etag_append_flags(req, &send->if_match),
+                              .append = {.parts = &part, .parts_count = 1}};
     erased_check_stamp(&send->erased, &command);
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, reply_after_append);

@@ -35,10 +35,13 @@ struct user_filter {
     atomic_uint_fast64_t sets[][SET_WAYS]; /* the low halves of the hashes; the high half selects the set */
 };
 
-/* A running job that selects users. */
+/* What a running job selects. */
 struct user_job {
-    uint64_t log_index;
-    struct interned *users; /* a reference, in msg->job_users */
+    uint64_t log_index, before_ms;
+    struct interned *users;    /* a reference, in msg->job_users. Empty: the job selects the messages of all senders */
+    struct interned *channels; /* a reference, in msg->job_channels: the channel's id, or else the prefix */
+    struct type_filter channel_type;
+    bool has_channel_id;
 };
 
 /* A user row that was read or written lately, or the fact that there is none. */
@@ -337,10 +340,11 @@ static void update_job_user_counts(struct msg *msg, struct bytes users, int step
 
 void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete_job *row)
 {
-    if (row->selection.from_uid.len == 0)
-        return;
-
-    struct interned *users = intern_add(&msg->job_users, row->selection.from_uid);
+    const struct selection *selection = &row->selection;
+    bool has_channel_id = selection->channel_id.len > 0;
+    struct interned *users = intern_add(&msg->job_users, selection->from_uid);
+    struct interned *channels =
+        intern_add(&msg->job_channels, has_channel_id ? selection->channel_id : selection->channel_prefix);
 
     /* The slots share the list, so only the first of them counts its names. */
     if (users->references == 1)
@@ -349,12 +353,32 @@ void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete
 
     slot->user_jobs =
         alloc_grow(slot->user_jobs, slot->user_jobs_count, &slot->user_jobs_capacity, sizeof(*slot->user_jobs));
-    slot->user_jobs[slot->user_jobs_count++] = (struct user_job){row->log_index, users};
+    slot->user_jobs[slot->user_jobs_count++] = (struct user_job){
+        row->log_index, selection->before_ms, users, channels, selection->channel_type, has_channel_id};
 }
 
-/* Releases one slot's reference to a list of users. */
-static void drop_users(struct msg *msg, struct interned *users)
+bool running_job_selects(const struct slot *slot, const struct command_part *part, uint64_t time_ms)
 {
+    for (uint32_t i = 0; i < slot->user_jobs_count; i++) {
+        const struct user_job *job = &slot->user_jobs[i];
+        struct selection selection = {.channel_type = job->channel_type};
+        *(job->has_channel_id ? &selection.channel_id : &selection.channel_prefix) = job->channels->bytes;
+        if ((job->before_ms != 0 && job->before_ms <= time_ms) || !selection_has_channel(&selection, part->channel))
+            continue;
+
+        for (uint32_t m = 0; m < part->messages_count; m++)
+            if (job->users->bytes.len == 0 || selection_has_user(job->users->bytes, part->messages[m].from_uid))
+                return true;
+    }
+    return false;
+}
+
+/* Releases one slot's references to the names of a job. */
+static void drop_names(struct msg *msg, const struct user_job *job)
+{
+    struct interned *users = job->users;
+    intern_drop(&msg->job_channels, job->channels);
+
     /* The names were counted once for all slots, so only the last slot subtracts them. */
     if (users->references == 1)
         update_job_user_counts(msg, users->bytes, -1);
@@ -367,7 +391,7 @@ void users_end_job(struct msg *msg, struct slot *slot, uint64_t log_index)
     uint32_t kept = 0;
     for (uint32_t i = 0; i < slot->user_jobs_count; i++)
         if (slot->user_jobs[i].log_index == log_index)
-            drop_users(msg, slot->user_jobs[i].users);
+            drop_names(msg, &slot->user_jobs[i]);
         else
             slot->user_jobs[kept++] = slot->user_jobs[i];
     slot->user_jobs_count = kept;
@@ -376,7 +400,7 @@ void users_end_job(struct msg *msg, struct slot *slot, uint64_t log_index)
 void users_free_jobs(struct msg *msg, struct slot *slot)
 {
     for (uint32_t i = 0; i < slot->user_jobs_count; i++)
-        drop_users(msg, slot->user_jobs[i].users);
+        drop_names(msg, &slot->user_jobs[i]);
     free(slot->user_jobs);
 }
 

@@ -27,6 +27,8 @@ bool user_is_blocked(const struct slot *slot, struct bytes from_uid);
 /* Notes that a job runs, so that new messages of its users write their rows again. Call it in the order in which the
  * jobs began. */
 void users_begin_job(struct msg *msg, struct slot *slot, const struct row_delete_job *row);
+/* Whether a running job would have selected a message of this part, if it had been stored before the job began. */
+bool running_job_selects(const struct slot *slot, const struct command_part *part, uint64_t time_ms);
 void users_end_job(struct msg *msg, struct slot *slot, uint64_t log_index); /* log_index: of the job's BEGIN */
 void users_free_jobs(struct msg *msg, struct slot *slot);                   /* call it before the slot is freed */
 

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Selectors: one body counts, exports and deletes, also with a token for a prefix."""
+import concurrent.futures
 import itertools
 import json
 import os
 import subprocess
 
-from tests.lib import LETHECTL, Daemon, check, equal, wait_job, wait_until
+from tests.lib import LETHECTL, PATIENCE, Daemon, check, equal, wait_job, wait_until
 
 from .lib import Client, seconds_ago
 from .test_access import Guarded, make_token
@@ -226,3 +227,29 @@ def test_lethectl(_daemon):
         ctl("delete", "--yes", expect=1)
         ctl("delete", "--yes", "--from-uids", users, "--channel-type", "2", expect=2)
         ctl("delete", "--yes", "--from-uid", "", "--channel-type", "2", expect=2)
+
+
+def test_a_send_with_if_match_does_not_outlive_a_job(daemon):
+    """A job spares what comes after its start. So it must let no such send in before it has emptied the channel."""
+
+    def send_until_refused(path, etag):
+        with daemon.connect(PATIENCE) as connection:
+
+            def is_refused():
+                nonlocal etag
+                reply = connection.ask("POST", path, {"payload": "piece", "from_uid": "bot"}, {"If-Match": etag})
+                check(reply.status in (201, 412, 503), reply)
+                etag = reply.headers["ETag"] if reply.status == 201 else etag
+                return reply.status == 412
+
+            wait_until(is_refused, PATIENCE, "the delete", pause=0)
+
+    for number, selector in enumerate([{"channel_prefix": "raced-"}, {"from_uids": ["bot", "asker"]}] * 2):
+        path = f"/v1/channels/2/raced-{number}/messages"
+        etag = daemon.ask("POST", path, {"payload": "why?", "from_uid": "asker"}, expect=201).headers["ETag"]
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            sending = pool.submit(send_until_refused, path, etag)
+            job = daemon.ask("POST", ROUTES[2], selector, expect=202).json
+            equal(wait_job(daemon, f"/v1/jobs/{job['id']}")["state"], "done")
+            sending.result()
+        equal(daemon.ask("GET", path, expect=200).json["messages"], [], selector)
