@@ -92,6 +92,18 @@ export function driverOf(lethe) {
       return found;
     },
 
+    /** Reads the state of the channel, and ends that call at the deadline. */
+    async isServedWithin(channel, milliseconds) {
+      const control = new AbortController();
+      setTimeout(() => control.abort(), milliseconds);
+      try {
+        return !!(await client.channel(channel, { signal: control.signal }));
+      } catch (error) {
+        if (error.name !== "AbortError" && error.name !== "Unavailable") throw error;
+        return false;
+      }
+    },
+
     /** Sends the payloads of a channel, first from its history, and then from its copy. */
     async sendAgain(source, target) {
       const messages = [...(await settle(client.history(source))), ...lethe.messagesOf(await cache.get(source))];

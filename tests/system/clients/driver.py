@@ -13,6 +13,7 @@ import itertools
 import json
 import os
 import random
+import signal
 import sys
 import time
 import urllib.request
@@ -125,6 +126,14 @@ async def settle(result, take=10000):
     return items
 
 
+class Late(Exception):
+    """As the time limit of a task queue."""
+
+
+def raise_late(*_):
+    raise Late
+
+
 class Commands:
     """Those that are not methods of the client."""
 
@@ -156,6 +165,19 @@ class Commands:
             except lethe.LetheError as error:
                 found.append(error.code)
         return found
+
+    async def is_served_within(self, channel, milliseconds):
+        """Reads the state of the channel, and ends that call at the deadline."""
+        with contextlib.suppress(Late, TimeoutError, lethe.Unavailable):
+            if isinstance(self.client, lethe.AsyncClient):
+                return bool(await asyncio.wait_for(self.client.channel(channel), milliseconds / 1000))
+            signal.signal(signal.SIGALRM, raise_late)
+            signal.setitimer(signal.ITIMER_REAL, milliseconds / 1000)
+            try:
+                return bool(self.client.channel(channel))
+            finally:
+                signal.setitimer(signal.ITIMER_REAL, 0)
+        return False
 
     def mark_read(self, *arguments):
         return (lethe.mark_read_async if MODE == "loops" else lethe.mark_read)(*arguments)

@@ -574,3 +574,32 @@ def test_a_frozen_home(nodes, drivers):
     check(seconds < LONG, "a call has waited for its timeout")
     equal(ctl("get", "9/frozen").count("once"), 1)
     return f"a send and a read took {seconds:.1f} s"
+
+
+def wait_served(call, room):
+    """No single call lasts long enough to notice that a node hangs."""
+    wait_until(lambda: call("is_served_within", room, 300), PATIENCE, "the node that hangs is left", pause=0)
+
+
+@also_in_a_browser
+def test_short_deadlines_leave_a_frozen_home(nodes, drivers):
+    for slot in range(SLOTS):
+        nodes.lead(slot, nodes.node(2))
+    for_each(lambda _, call: connect(nodes, call, nodes.servers()), nodes, drivers)
+    nodes.node(1).pause()
+    try:
+        for_each(lambda _, call: wait_served(call, room_in(0, call, "short")), nodes, drivers)
+    finally:
+        nodes.node(1).resume()
+
+
+@behind_fronts
+def test_short_deadlines_leave_a_leader_that_hangs(nodes, call, fronts, room):
+    connect(nodes, call, fronts.addresses)
+    fronts.wait_direct(call, room, 2)
+    end = threading.Event()
+    fronts.spoil = lambda node, _method, forward: None if node == 2 and end.wait(LONG) else forward()
+    try:
+        wait_served(call, room)
+    finally:
+        end.set()

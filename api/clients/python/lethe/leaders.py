@@ -41,6 +41,8 @@ class Address:
     silent_until: float = -math.inf
     searched_at: float = -math.inf
     search_pause: float = FIRST_SEARCH_PAUSE
+    waited: float = 0  # seconds for which abandoned attempts have waited since the node last served a call
+    waited_until: float = -math.inf  # the time up to which they are counted
 
 
 def hash_of(path: str) -> int | None:
@@ -104,6 +106,8 @@ class Leaders:
 
     def learn(self, node: int, path: str, status: int, headers: Mapping[str, str]) -> None:
         """Takes the reply to a request of the caller."""
+        if status < 500:
+            self.addresses[node].waited, self.addresses[node].waited_until = 0, time.monotonic()
         if not self.identify(node, status, headers) or self.addresses[node].is_degraded:
             return
 
@@ -145,6 +149,18 @@ class Leaders:
                 address.searched_at, address.search_pause = now, 2 * pause
                 nodes.append(node)
         return nodes
+
+    def abandoned(self, node: int, due_at: float) -> bool:
+        """Takes an attempt that its caller has ended, and whose reply was due from the given time on. Returns whether
+        to leave the node. Calls with short deadlines never reach a timeout, so their waits add up."""
+        address, now = self.addresses[node], time.monotonic()
+        if (more := now - max(due_at, address.waited_until)) > 0:
+            address.waited, address.waited_until = address.waited + more, now
+        if address.waited < WATCH_AFTER:
+            return False
+        address.waited = 0
+        self.failed(node, "no_reply", WATCH_AFTER)
+        return True
 
     def failed(self, node: int, code: str, duration: float) -> None:
         """Avoids the node. If it was silent, it must also answer a search before a hint leads to it again."""

@@ -233,6 +233,12 @@ class Transport:
                     await attempts.failed(failure)
                 else:
                     attempts.failed_at_leader(failure, self.servers[node])
+            except LetheError:
+                raise
+            except BaseException:  # a cancel, a stop, or the exception of a signal handler
+                if self.leaders.abandoned(node, begun + max(request.wait, 0)) and node == self.node:
+                    self.node = self.leaders.after(node)
+                raise
             node, watch = attempts.node, None
 
     async def first_node(self, request: Request, attempts: Attempts) -> tuple[int, Watch | None]:

@@ -42,6 +42,9 @@ class Address {
   silentUntil = -Infinity;
   searchedAt = -Infinity;
   searchPause = FIRST_SEARCH_PAUSE;
+  /** How long abandoned attempts have waited since the node last served a call, counted up to `waitedUntil`. */
+  waited = 0;
+  waitedUntil = -Infinity;
 }
 
 /** Returns the CRC-32 of the channel id in a path, or nothing if it has none. */
@@ -121,6 +124,10 @@ export class Leaders {
 
   /** Takes the reply to a request of the caller. */
   learn(node: number, path: string, response: Response): void {
+    if (response.status < 500) {
+      this.addresses[node].waited = 0;
+      this.addresses[node].waitedUntil = now();
+    }
     if (!this.identify(node, response) || this.addresses[node].isDegraded) return;
 
     const { headers } = response;
@@ -159,6 +166,23 @@ export class Leaders {
       nodes.push(node);
     }
     return nodes;
+  }
+
+  /**
+   * Takes an attempt that its caller has aborted, and whose reply was due from the given time on. Returns whether to
+   * leave the node. Calls with short deadlines never reach a timeout, so their waits add up.
+   */
+  abandoned(node: number, dueAt: number): boolean {
+    const address = this.addresses[node];
+    const more = now() - Math.max(dueAt, address.waitedUntil);
+    if (more > 0) {
+      address.waited += more;
+      address.waitedUntil = now();
+    }
+    if (address.waited < WATCH_AFTER) return false;
+    address.waited = 0;
+    this.failed(node, "no_reply", WATCH_AFTER);
+    return true;
   }
 
   /** Avoids the node. If it was silent, it must also answer a search before a hint leads to it again. */

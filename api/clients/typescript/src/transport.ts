@@ -274,7 +274,7 @@ export class Attempts {
     return !this.isRetry && (!this.write || !!this.write.isHarmlessLate);
   }
 
-  /** Throws if the caller has aborted the attempt, which is no failure of the node. */
+  /** Throws if the caller has aborted the attempt. */
   note(failure: Failed): void {
     this.isRetry = true;
     if (this.write) this.isUnknown ||= failure.isUnknown;
@@ -352,6 +352,8 @@ export class Transport {
       } catch (failure) {
         if (failure instanceof LetheError) throw attempts.refused(failure);
         if (!(failure instanceof Failed)) throw failure;
+        const isSilent = call.signal?.aborted && this.leaders.abandoned(node, begun + Math.max(call.wait ?? 0, 0));
+        if (isSilent && node === this.node) this.node = this.leaders.after(node);
         attempts.note(failure);
         this.leaders.failed(node, failure.problem.code, now() - begun);
         if (watch?.followsHint) attempts.failedAtLeader(failure, this.servers[node]);

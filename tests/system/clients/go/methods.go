@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"encoding/json/jsontext"
+	"errors"
 	"fmt"
 	"iter"
 	"log"
@@ -12,6 +13,7 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
+	"time"
 
 	"lethe"
 )
@@ -77,6 +79,14 @@ func (d *driver) dispatch(ctx context.Context, c *call) (any, error) {
 		return names(), nil
 	case "shift_clock": // the client takes no decision by the time of day
 		return nil, nil
+	case "is_served_within":
+		short, cancel := context.WithTimeout(ctx, time.Duration(c.at(1).number())*time.Millisecond)
+		defer cancel()
+		_, err := client.Channel(short, first.text())
+		if errors.Is(err, lethe.ErrUnavailable) {
+			return false, nil
+		}
+		return true, err
 	case "outcomes":
 		c.method, c.arguments, c.outcomes = first.text(), c.arguments[1:], o.take("count").count()
 		return d.dispatch(ctx, c)
