@@ -429,7 +429,10 @@ func TestAnErasureThatLeavesAnOwnChannel(t *testing.T) {
 					}
 				}
 				if status, err := strconv.Atoi(reply); err == nil {
-					return &http.Response{StatusCode: status, Body: http.NoBody}, nil
+					refusal := replying(`{"status":` + reply + `,"code":"refused"}`)
+					refusal.StatusCode = status
+					refusal.Header = http.Header{"Content-Type": {"application/problem+json"}}
+					return refusal, nil
 				}
 				return replying(reply), nil
 			},

@@ -212,6 +212,10 @@ func (a *attempts) errorIn(reply *http.Response, body io.Reader) error {
 		problem.Status == status && problem.Code != ""
 	if !isOurs {
 		problem = &Error{Status: status, Code: "http_error", Detail: fmt.Sprint("HTTP status ", status)}
+		if isAboutData(status) {
+			problem.Detail += ", not from Lethe"
+			return &failure{problem: problem, isLasting: true}
+		}
 	}
 
 	// A proxy can fail after it has forwarded the request, with any status from 500 on.
@@ -225,6 +229,15 @@ func (a *attempts) errorIn(reply *http.Response, body io.Reader) error {
 		return a.refused(problem)
 	}
 	return f
+}
+
+// isAboutData reports whether only a node can know what the status says. A proxy that sends it has not reached Lethe.
+func isAboutData(status int) bool {
+	switch status {
+	case http.StatusNotFound, http.StatusConflict, http.StatusGone, http.StatusPreconditionFailed, http.StatusLocked:
+		return true
+	}
+	return false
 }
 
 func mayBeApplied(status int) bool {

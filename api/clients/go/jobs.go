@@ -158,7 +158,7 @@ func (c *Client) Erase(ctx context.Context, selector Selector, options *EraseOpt
 func (c *Client) hasOwnChannel(ctx context.Context, selector wireSelector) (bool, error) {
 	prefix := filter{selector.OwnChannelType, selector.OwnPrefix}.prefix()
 	left, err := c.Channels(prefix, &ChannelsOptions{Limit: 1}).Collect(ctx)
-	if !errors.Is(err, ErrDenied) {
+	if !errors.Is(err, ErrDenied) || problemOf(err).Code == "http_error" { // a proxy says nothing about the roles
 		return len(left) > 0, err
 	}
 

@@ -29,6 +29,7 @@ type effect struct {
 type failure struct {
 	problem    *Error
 	isUnknown  bool // the request may have been applied
+	isLasting  bool // another attempt at the same address would hardly succeed
 	retryAfter time.Duration
 }
 
@@ -42,7 +43,8 @@ type attempts struct {
 	isUnknown bool
 	end       time.Time // of the retries; zero before the first failure
 	pause     time.Duration
-	hasFailed bool // also at the node of a hint
+	hasFailed bool  // also at the node of a hint
+	unusable  []int // the nodes with a lasting failure
 
 	isChecked bool // call returns errCheckAgain in place of each retry
 }
@@ -55,7 +57,7 @@ func (c *Client) newAttempts(e *effect) *attempts {
 
 // progress gives a call that takes several requests its whole time for retries again.
 func (a *attempts) progress() {
-	a.end, a.pause, a.hasFailed = time.Time{}, firstPause, false
+	a.end, a.pause, a.hasFailed, a.unusable = time.Time{}, firstPause, false, nil
 }
 
 // mayGiveUp reports whether an attempt may end before its timeout. A node that was only frozen applies it late, so a
@@ -84,7 +86,8 @@ func (a *attempts) refused(problem *Error) *Error {
 	// Each attempt of a request gets the same one of these.
 	malformed := []int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType}
 	err := problem.refusal()
-	if !a.isUnknown || slices.Contains(malformed, err.Status) || (a.effect.isConflictFinal && err.Is(ErrConflict)) {
+	isMalformed := err.Code != "http_error" && slices.Contains(malformed, err.Status)
+	if !a.isUnknown || isMalformed || (a.effect.isConflictFinal && err.Is(ErrConflict)) {
 		return err
 	}
 	return a.giveUp(problem)
@@ -93,6 +96,9 @@ func (a *attempts) refused(problem *Error) *Error {
 // failed pauses before the next attempt, or returns the error of the call.
 func (a *attempts) failed(ctx context.Context, f *failure) error {
 	c, server := a.client, a.client.servers[a.node]
+	if f.isLasting && !slices.Contains(a.unusable, a.node) {
+		a.unusable = append(a.unusable, a.node)
+	}
 	a.node = c.leaders.leave(a.node)
 	a.note(f)
 	if a.end.IsZero() {
@@ -100,7 +106,7 @@ func (a *attempts) failed(ctx context.Context, f *failure) error {
 	}
 	pause := max(f.retryAfter, a.pause/2+rand.N(a.pause/2))
 	a.pause = min(2*a.pause, maxPause)
-	if pause >= time.Until(a.end) || (a.isUnknown && a.effect.isSingle) {
+	if pause >= time.Until(a.end) || len(a.unusable) == len(c.servers) || (a.isUnknown && a.effect.isSingle) {
 		return a.giveUp(f.problem)
 	}
 

@@ -187,7 +187,7 @@ def refusal_of(error: LetheError) -> Refused:
         return Refused(403, "This account was deleted.")
     if isinstance(error, Conflict):
         return Refused(409, "The conversation was changed or deleted meanwhile.")
-    if isinstance(error, NotFound) and error.code != "http_error":  # a proxy cannot know that
+    if isinstance(error, NotFound):
         return Refused(404, "This no longer exists.")
     log.error("Lethe has failed or refused a request: %s", error)
     if isinstance(error, Invalid):

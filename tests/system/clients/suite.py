@@ -15,6 +15,7 @@ from tests.lib.certificates import verdict
 
 from .drivers import (
     IS_FULL,
+    Handler,
     ProcessDriver,
     altered,
     cut,
@@ -25,6 +26,7 @@ from .drivers import (
     problem,
     proxied,
     refusal,
+    serving,
     with_headers,
 )
 
@@ -168,6 +170,33 @@ def test_an_error_says_whether_the_write_was_applied(nodes, call):
         equal(payloads(call("history", room)), ["a"])
 
 
+def test_only_a_node_says_what_exists(nodes, call):
+    room, of_a_proxy = f"2/exists-{call.name}", ["Unavailable", "http_error"]
+    call.fill(room, 1)
+    with proxied(nodes, call) as faults:
+        for status in (404, 409, 410, 412, 423):
+            rewritten = problem(status, {"status": 500, "code": "not_found", "detail": ""})
+            for fault in (instead(status), lambda _: (status, b"", {}), problem(status, {"title": "No"}), rewritten):
+                faults += [fault, fault]
+                equal([call.error(method, room, 1) for method in ("message", "delete")], [of_a_proxy] * 2, status)
+        equal(call.error("message", room, 2), ["NotFound", "seq_not_found"])
+
+        for status in (400, 404, 409, 412, 413):
+            faults += [lost, instead(status)]
+            equal(call.error("send", room, "a", from_uid="ann"), ["OutcomeUnknown", "http_error"], status)
+
+    class Misrouted(Handler):
+        def do_GET(self):
+            self.reply(404, b"<html>", {})
+
+    with serving(Misrouted) as port, contextlib.ExitStack() as stack:
+        stack.callback(call.connect, nodes.servers())
+        call.connect([f"127.0.0.1:{port}/{n}" for n in range(2)], is_direct=False)
+        equal(call.error("message", room, 1), of_a_proxy)
+        call.connect([f"127.0.0.1:{port}/{n}" for n in range(2)] + [nodes.node(1).address], is_direct=False)
+        equal(call("message", room, 1)["payload"], 1)
+
+
 def fails_for(room, status, code):
     """A fault for a sync: one channel has an error."""
     channel_type, channel_id = room.split("/", 1)
@@ -198,7 +227,7 @@ def test_errors_inside_a_200_and_replies_of_strangers(nodes, call):
         faults += [instead(200), fails_for(rooms[0], 503, "no_leader")]  # the first is the login page of a network
         equal((call("sync", "$cache", rooms, wait=60), counts()), (rooms[:1], [1, 1]))
         faults.append(instead(404))  # only Lethe can say that the store must be cleared
-        equal(call.error("feed", call.name, "$store", prefix=rooms[0]), ["NotFound", "http_error"])
+        equal(call.error("feed", call.name, "$store", prefix=rooms[0]), ["Unavailable", "http_error"])
         equal(payloads(call.last["rows"]), [1])
     call("remove_consumer", call.name)  # later erasures would wait for it
 
@@ -297,7 +326,7 @@ def test_a_feed_starts_again_only_without_its_consumer(nodes, call):
 
     with proxied(nodes, call) as faults:
         faults += [refusal(410, "unknown_history"), instead(404)]
-        equal(call.error("feed", f"again-{call.name}", "$store", prefix=room), ["NotFound", "http_error"])
+        equal(call.error("feed", f"again-{call.name}", "$store", prefix=room), ["Unavailable", "http_error"])
     call("feed", f"again-{call.name}", "$store", prefix=room)
     equal(payloads(call.last["rows"]), [1, 2])
 
@@ -598,6 +627,7 @@ def test_an_erasure_that_leaves_an_own_channel_fails(nodes, call):
     equal(error_if_the_list_gets(refusal(503, "no_leader")), (["OutcomeUnknown", "no_leader"], erasure["salt"]))
     call("clear", own + "late")
     equal(error_if_the_list_gets(None)[0], ["Conflict", "incomplete"], "only the name is left")
+    equal(error_if_the_list_gets(instead(403))[0], ["OutcomeUnknown", "http_error"], "a proxy hides that name")
 
     call("erase", user, own_prefix=own)
     equal(call("channels", own), [])

@@ -32,18 +32,22 @@ MAX_HEAD_BYTES = 24 << 10  # the path, the query and the headers
 MAYBE_APPLIED = (408, 500, 502, 504)
 NOT_APPLIED = (429, 503, 507)
 MALFORMED = (400, 413, 415)  # each attempt of a request gets the same one of these
+ABOUT_DATA = (404, 409, 410, 412, 423)  # only a node can know these. A proxy that sends one has not reached Lethe
 
 logger = logging.getLogger("lethe")
 chance = random.SystemRandom()  # leaves the sequence of the program's own `random` alone
 
 
 class Failed(Exception):
-    """One attempt has failed, and another one may succeed."""
+    """One attempt has failed, and another one may succeed. `is_lasting`: but hardly one at the same address."""
 
-    def __init__(self, problem: Problem, is_unknown: bool = False, retry_after: float = 0) -> None:
+    def __init__(
+        self, problem: Problem, is_unknown: bool = False, retry_after: float = 0, is_lasting: bool = False
+    ) -> None:
         self.problem = problem
         self.is_unknown = is_unknown
         self.retry_after = retry_after
+        self.is_lasting = is_lasting
 
 
 def strange_reply() -> Failed:
@@ -127,11 +131,14 @@ class Attempts:
         self.end: float | None = None
         self.pause = FIRST_PAUSE
         self.is_retry = False
+        self.unusable: set[int] = set()  # the nodes with a lasting failure
 
     def refused(self, problem: Problem) -> LetheError:
         """Returns the error for a refusal. It says nothing about an earlier attempt whose reply was lost."""
-        if self.write and self.is_unknown and problem["status"] not in MALFORMED + self.write.final_statuses:
-            return OutcomeUnknown(problem, self.write.retry_key)
+        if self.write and self.is_unknown:
+            is_final = problem["code"] != "http_error" and problem["status"] in MALFORMED + self.write.final_statuses
+            if not is_final:
+                return OutcomeUnknown(problem, self.write.retry_key)
         return error_of(problem)
 
     def may_give_up(self) -> bool:
@@ -153,12 +160,14 @@ class Attempts:
         """Pauses before the next attempt, or raises the error of the call."""
         transport = self.transport
         server = transport.servers[self.node]
+        if failure.is_lasting:
+            self.unusable.add(self.node)
         self.node = transport.node = transport.leaders.after(self.node)
         self.note(failure)
         self.end = self.end or time.monotonic() + transport.retry_for
         pause = max(failure.retry_after, self.pause * chance.uniform(0.5, 1))
         self.pause = min(2 * self.pause, MAX_PAUSE)
-        is_late = time.monotonic() + pause >= self.end
+        is_late = time.monotonic() + pause >= self.end or len(self.unusable) == len(transport.servers)
         if self.write and self.is_unknown and (is_late or not self.write.is_repeatable):
             raise OutcomeUnknown(failure.problem, self.write.retry_key) from None
         if is_late:
@@ -353,7 +362,7 @@ def value_of(request: Request, headers: Mapping[str, str], body: bytes) -> Json:
     return body.decode(errors="replace") if kind.startswith("text/") or "json" in kind else body
 
 
-def problem_in(headers: Mapping[str, str], body: bytes) -> Problem | None:
+def problem_in(status: int, headers: Mapping[str, str], body: bytes) -> Problem | None:
     """Returns the error of a node, or None if the reply comes from a proxy."""
     if not headers.get("content-type", "").startswith("application/problem+json"):
         return None
@@ -362,12 +371,14 @@ def problem_in(headers: Mapping[str, str], body: bytes) -> Problem | None:
     except ValueError:
         return None
     is_ours = isinstance(problem, dict) and {"status", "code", "detail"} <= problem.keys()
-    return problem if is_ours else None
+    return problem if is_ours and problem["status"] == status else None
 
 
 def failure_of(status: int, headers: Mapping[str, str], body: bytes, attempts: Attempts) -> Failed | LetheError:
-    if problem := problem_in(headers, body):
+    if problem := problem_in(status, headers, body):
         is_unknown = status in MAYBE_APPLIED
+    elif status in ABOUT_DATA:
+        return Failed(problem_of("http_error", f"HTTP status {status}, not from Lethe", status), is_lasting=True)
     else:  # a proxy can fail after it has forwarded the request, with any status from 500 on
         problem = problem_of("http_error", f"HTTP status {status}", status)
         is_unknown = status in MAYBE_APPLIED or status >= 500

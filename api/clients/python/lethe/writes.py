@@ -233,7 +233,9 @@ async def has_own_channel(net: Transport, body: Members) -> bool:
     query = {"channel_type": body["own_channel_type"], "channel_prefix": body["own_prefix"], "limit": 1}
     try:
         return bool((await net.read(Request("GET", "/v1/channels", query=query, expect="channels")))["channels"])
-    except Denied:
+    except Denied as error:
+        if error.code == "http_error":  # a proxy says nothing about the token's roles
+            raise
         dry_run = given(body | {"dry_run": True})
         request = Request("POST", "/v1/messages:delete", dry_run, expect="own_channels", silence=SCAN_TIME)
         return bool((await net.read(request))["own_channels"]["channel_count"])

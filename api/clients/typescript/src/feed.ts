@@ -65,7 +65,7 @@ export class Feed {
     try {
       await this.net.read({ method: "DELETE", path: this.path, expect: "name", signal: this.signal });
     } catch (error) {
-      // After the 404 of a proxy, the consumer may still exist. It would continue at its old cursor.
+      // After another 404, the consumer may still exist. It would continue at its old cursor.
       if (!(error instanceof NotFound && error.code === "not_found")) throw error;
     }
     return (await this.ask({ method: "PUT", path: this.path, body: this.filter, expect: "cursor" })).cursor;

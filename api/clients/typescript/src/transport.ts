@@ -15,6 +15,8 @@ export const SCAN_TIME = 60_000;
 export const MAYBE_APPLIED = [408, 500, 502, 504];
 const NOT_APPLIED = [429, 503, 507];
 const MALFORMED = [400, 413, 415]; // each attempt of a request gets the same one of these
+/** Only a node can know these. A proxy that sends one has not reached Lethe. */
+const ABOUT_DATA = [404, 409, 410, 412, 423];
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "ENETUNREACH", "EHOSTUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
 /** How long a node may be silent when it is asked for its id and a leader. */
 const QUESTION_TIME = 2000;
@@ -58,9 +60,14 @@ export interface Write {
   finalStatuses?: number[];
 }
 
-/** One attempt has failed, and another one may succeed. */
+/** One attempt has failed, and another one may succeed. isLasting: but hardly one at the same address. */
 export class Failed {
-  constructor(readonly problem: Problem, readonly isUnknown = false, readonly retryAfter = 0) {}
+  constructor(
+    readonly problem: Problem,
+    readonly isUnknown = false,
+    readonly retryAfter = 0,
+    readonly isLasting = false,
+  ) {}
 }
 
 /** The reply was cut off, or is the login page of a network. */
@@ -89,19 +96,23 @@ function valueOf(call: Call, response: Response, text: string): Json {
 }
 
 /** Returns the error of a node, or nothing if the reply comes from a proxy. */
-function problemIn(headers: Headers, text: string): Problem | undefined {
+function problemIn({ status, headers }: Response, text: string): Problem | undefined {
   if (!headers.get("Content-Type")?.startsWith("application/problem+json")) return undefined;
   try {
     const problem = fromJson(text);
-    return ["status", "code", "detail"].every((name) => name in problem) ? problem : undefined;
+    return problem.status === status && "code" in problem && "detail" in problem ? problem : undefined;
   } catch {
     return undefined;
   }
 }
 
 /** Returns a LetheError for a refusal, and Failed if another attempt may succeed. */
-function failureOf({ status, headers }: Response, text: string): LetheError | Failed {
-  const ours = problemIn(headers, text);
+function failureOf(response: Response, text: string): LetheError | Failed {
+  const { status, headers } = response;
+  const ours = problemIn(response, text);
+  if (!ours && ABOUT_DATA.includes(status)) {
+    return new Failed(problemOf("http_error", `HTTP status ${status}, not from Lethe`, status), false, 0, true);
+  }
   const problem = ours ?? problemOf("http_error", `HTTP status ${status}`, status);
   // A proxy can fail after it has forwarded the request.
   const isUnknown = MAYBE_APPLIED.includes(status) || (status >= 500 && !ours);
@@ -243,6 +254,8 @@ export class Attempts {
   isRetry = false;
   private end?: number;
   private pause = FIRST_PAUSE;
+  /** The nodes with a lasting failure. */
+  private unusable: number[] = [];
 
   constructor(private net: Transport, private signal: Signal | undefined, private write?: Write) {
     net.node = net.leaders.homeFor(net.node);
@@ -253,6 +266,7 @@ export class Attempts {
     this.isRetry = false;
     this.end = undefined;
     this.pause = FIRST_PAUSE;
+    this.unusable = [];
   }
 
   checkSignal(): void {
@@ -262,7 +276,8 @@ export class Attempts {
 
   /** Returns the error for a refusal. It says nothing about an earlier attempt whose reply was lost. */
   refused(error: LetheError): LetheError {
-    const isFinal = [...MALFORMED, ...(this.write?.finalStatuses ?? [])].includes(error.status);
+    const finalStatuses = [...MALFORMED, ...(this.write?.finalStatuses ?? [])];
+    const isFinal = error.code !== "http_error" && finalStatuses.includes(error.status);
     return this.isUnknown && !isFinal ? this.unknown(error.problem) : error;
   }
 
@@ -292,12 +307,13 @@ export class Attempts {
     const { net, write } = this;
     this.note(failure);
     const server = net.servers[this.node];
+    if (failure.isLasting) this.unusable.push(this.node);
     this.node = net.leaders.after(this.node);
     net.node = this.node;
     this.end ??= now() + net.retryFor;
     const pause = Math.max(failure.retryAfter, (this.pause * (1 + Math.random())) / 2);
     this.pause = Math.min(2 * this.pause, MAX_PAUSE);
-    const isLate = now() + pause >= this.end;
+    const isLate = now() + pause >= this.end || net.servers.every((_, node) => this.unusable.includes(node));
     if (this.isUnknown && (isLate || write?.isUnrepeatable)) throw this.unknown(failure.problem);
     if (isLate) throw new Unavailable(failure.problem);
     net.logger?.info(`lethe: retrying in ${Math.round(pause)} ms after ${failure.problem.code} at ${server}`);

@@ -314,7 +314,8 @@ async function hasOwnChannel(net: Transport, selector: Members, signal?: AbortSi
     const page = await net.read({ method: "GET", path: "/v1/channels", query, expect: "channels", signal });
     return page.channels.length > 0;
   } catch (error) {
-    if (!(error instanceof Denied)) throw error;
+    // A proxy says nothing about the token's roles.
+    if (!(error instanceof Denied) || error.code === "http_error") throw error;
   }
   const body = { ...selector, dry_run: true };
   const call: Call = { method: "POST", path: "/v1/messages:delete", body, expect: "own_channels", signal };
