@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json/v2"
 	"errors"
 	"fmt"
@@ -154,6 +155,10 @@ func (a *attempts) attempt(ctx context.Context, node int, r *request, body []byt
 			err = context.Cause(ctx)
 		}
 		problem := &Error{Code: "no_reply", Detail: c.servers[node] + ": " + err.Error(), cause: err}
+		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+			problem.Code = "tls_untrusted"
+			return &failure{problem: problem, isLasting: true}
+		}
 		return &failure{problem: problem, isUnknown: got.Load() || !wanted.Load()}
 	}
 

@@ -14,9 +14,12 @@ import json
 import os
 import random
 import signal
+import ssl
 import sys
 import time
 import urllib.request
+
+import httpx
 
 import lethe
 
@@ -140,8 +143,13 @@ class Commands:
     client = None
     is_direct = False  # False: each request counts for the faults of a proxy
 
-    def connect(self, servers, is_direct, **options):
-        self.client = (lethe.Client if MODE in ("plain", "fork") else lethe.AsyncClient)(servers, **options)
+    def connect(self, servers, is_direct, with_httpx=False, **options):
+        is_blocking = MODE in ("plain", "fork")
+        if with_httpx:
+            kind = httpx.Client if is_blocking else httpx.AsyncClient
+            tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts nobody; to load the authorities takes long
+            options["http_client"] = lambda: kind(verify=tls, trust_env=False)
+        self.client = (lethe.Client if is_blocking else lethe.AsyncClient)(servers, **options)
         self.is_direct = is_direct
 
     def names(self):

@@ -67,8 +67,12 @@ class Driver:
     def exchange(self, line):
         raise NotImplementedError
 
-    def connect(self, servers, is_direct=True, timeout=15, retry_for=60):
-        self("connect", servers, is_direct, timeout=timeout, retry_for=retry_for)
+    def connect(self, servers, is_direct=True, timeout=15, retry_for=60, **options):
+        self("connect", servers, is_direct, timeout=timeout, retry_for=retry_for, **options)
+
+    def transports(self):
+        """Returns the options of `connect` for each way in which the client can send requests."""
+        return [{}, {"with_httpx": True}] if self.is_python else [{}]
 
     def spelling(self, name):
         return camel_case(name) if self.language == "typescript" else name
@@ -140,6 +144,16 @@ class BrowserDriver(Driver):
 
     def exchange(self, line):
         return self.browser.run("return drive(arguments[0])", line)
+
+
+@contextlib.contextmanager
+def self_signed():
+    """Yields the files of a certificate for localhost, and of its key."""
+    with tempfile.TemporaryDirectory(prefix="lethe-") as folder:
+        certificate, key = os.path.join(folder, "certificate"), os.path.join(folder, "key")
+        name = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]
+        run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", *name, "-out", certificate, "-keyout", key])
+        yield certificate, key
 
 
 def also_in_a_browser(test):

@@ -11,13 +11,12 @@ import multiprocessing
 import os
 import shutil
 import sys
-import tempfile
 
 from tests.lib import MissingTool, Runner, TemporaryCluster, free_port, run, tests_in
 from tests.lib.programs import CLIENT_PYTHON
 
 from . import answers, contract, golang, leaders, packages, suite
-from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver, for_each
+from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver, for_each, self_signed
 
 PYTHON_PLACES = ["plain", "fork", "loops", "cancels"]
 TYPESCRIPT_PLACES = ["node", "chromium"]
@@ -41,10 +40,7 @@ def typescript_hosts(nodes):
 
 def python_sockets():
     need_uvloop()
-    with tempfile.TemporaryDirectory(prefix="lethe-") as folder:
-        certificate, key = os.path.join(folder, "certificate"), os.path.join(folder, "key")
-        name = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]
-        run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", *name, "-out", certificate, "-keyout", key])
+    with self_signed() as (certificate, key):
         run([CLIENT_PYTHON, os.path.join(HERE, "sockets.py"), certificate, key], 240)
 
 

@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import pathlib
+import ssl
 import time
 import urllib.parse
 import zlib
@@ -26,6 +27,7 @@ from .drivers import (
     problem,
     proxied,
     refusal,
+    self_signed,
     serving,
     with_headers,
 )
@@ -195,6 +197,33 @@ def test_only_a_node_says_what_exists(nodes, call):
         equal(call.error("message", room, 1), of_a_proxy)
         call.connect([f"127.0.0.1:{port}/{n}" for n in range(2)] + [nodes.node(1).address], is_direct=False)
         equal(call("message", room, 1)["payload"], 1)
+
+
+def test_an_untrusted_address_is_tried_once(nodes, call):
+    if call.name == "chromium":  # a browser does not tell why a request has failed
+        return
+    room, handshakes = f"2/untrusted-{call.name}", []
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.sni_callback = lambda *_: handshakes.append(1)
+    with self_signed() as files:
+        tls.load_cert_chain(*files)
+
+    class Untrusted(Handler):
+        def handle(self):
+            with contextlib.suppress(OSError):
+                tls.wrap_socket(self.connection, server_side=True).close()
+
+    with serving(Untrusted) as port, contextlib.ExitStack() as stack:
+        stack.callback(call.connect, nodes.servers())
+        untrusted = [f"https://127.0.0.1:{port}/{n}" for n in range(2)]
+        for options in call.transports():
+            handshakes.clear()
+            call.connect(untrusted, is_direct=False, **options)
+            equal(call.error("request", "POST", "/v1/any"), ["Unavailable", "tls_untrusted"], options)
+            check("cert" in call.last["problem"]["detail"].lower(), call.last["problem"])
+            equal(len(handshakes), 2, options)
+        call.connect([*untrusted, nodes.node(1).address], is_direct=False)
+        equal(call("send", room, "a", from_uid="ann")["message_seq"], 1)
 
 
 def fails_for(room, status, code):

@@ -308,8 +308,7 @@ class Transport:
         except (httpx.InvalidURL, httpx.LocalProtocolError, UnicodeError):
             raise Invalid(problem_of("bad_parameter", "the path, the query or a header is not valid in HTTP")) from None
         except (httpx.RequestError, ssl.SSLError) as error:
-            was_sent = not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout))
-            raise Failed(problem_of("no_reply", f"{server}: {error!r}"), was_sent) from None
+            raise failure_without_reply(server, error) from None
         body, headers = b"".join(exchange.parts), exchange.reply_headers
         logger.debug("%s at %s: status %d", request.method, server, exchange.status)
         self.leaders.learn(node, request.path, exchange.status, headers)
@@ -360,6 +359,14 @@ def value_of(request: Request, headers: Mapping[str, str], body: bytes) -> Json:
     if kind.startswith("text/html"):
         raise strange_reply()
     return body.decode(errors="replace") if kind.startswith("text/") or "json" in kind else body
+
+
+def failure_without_reply(server: str, error: Exception) -> Failed:
+    # httpx wraps the error of ssl in several ways, but keeps its text.
+    if isinstance(error, (httpx.ConnectError, ssl.SSLError)) and "CERTIFICATE_VERIFY_FAILED" in str(error):
+        return Failed(problem_of("tls_untrusted", f"{server}: {error}"), is_lasting=True)
+    was_sent = not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout))
+    return Failed(problem_of("no_reply", f"{server}: {error!r}"), was_sent)
 
 
 def problem_in(status: int, headers: Mapping[str, str], body: bytes) -> Problem | None:

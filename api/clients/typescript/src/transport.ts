@@ -18,6 +18,8 @@ const MALFORMED = [400, 413, 415]; // each attempt of a request gets the same on
 /** Only a node can know these. A proxy that sends one has not reached Lethe. */
 const ABOUT_DATA = [404, 409, 410, 412, 423];
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "ENETUNREACH", "EHOSTUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
+/** The codes of Node.js for a certificate that fails its check. A browser does not tell the cause. */
+const UNTRUSTED = /^(CERT_\w+|UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)_\w+|\w*SELF_SIGNED_CERT\w*|ERR_TLS_CERT_ALTNAME_\w+)$/;
 /** How long a node may be silent when it is asked for its id and a leader. */
 const QUESTION_TIME = 2000;
 /** Of the path, the query and the headers. No node accepts more, and its refusal can get lost. */
@@ -436,7 +438,9 @@ export class Transport {
     } catch (error: any) {
       if (error instanceof Failed || error instanceof LetheError) throw error;
       const cause = signal.aborted ? "timeout" : error?.cause?.code ?? error?.message;
-      throw new Failed(problemOf("no_reply", `${this.servers[node]}: ${cause}`), !NOT_SENT.includes(cause));
+      const detail = `${this.servers[node]}: ${cause}`;
+      if (UNTRUSTED.test(cause)) throw new Failed(problemOf("tls_untrusted", detail), false, 0, true);
+      throw new Failed(problemOf("no_reply", detail), !NOT_SENT.includes(cause));
     } finally {
       clearInterval(watching);
       withdraw();
