@@ -35,7 +35,7 @@ def cluster(drivers, *flags):
                 ("operator", "admin,metrics,read,write,delete"),
             )
         )
-        own = [f"--cluster-slot-count={SLOTS}", *STEADY, f"--auth-tokens-file={tokens}"]
+        own = [f"--cluster-slot-count={SLOTS}", *STEADY, f"--auth-tokens-file={tokens}", "--http-max-body-bytes=1MiB"]
         nodes = TemporaryCluster(*flags, *own)
         nodes.client_token = limited
         for node in nodes.nodes:
@@ -494,6 +494,24 @@ def test_a_degraded_leader_and_the_return_to_it(nodes, call, fronts, room):
     wait_until(is_avoided, PATIENCE, "the node is avoided")
     fronts.spoil = degrading()
     fronts.wait_direct(call, room, 2)
+
+
+@also_in_a_browser
+def test_a_large_body_gets_its_refusal(nodes, drivers):
+    """It is here because this cluster has tokens, and a lower limit than the clients know."""
+
+    def refuse(_nodes, call):
+        def error_with(token, size, **options):
+            call.connect(nodes.servers(), is_direct=False, retry_for=0, token=token, **options)
+            return call.error("send", room, "x" * size, from_uid="ann")
+
+        room = room_in(0, call, "large")
+        for options in call.transports():
+            equal(error_with("wrong", 3 << 20, **options), ["Denied", "unauthorized"], options)
+            equal(error_with(nodes.client_token, 1 << 20, **options), ["Invalid", "too_large"], options)
+            equal(error_with(nodes.client_token, 100_000, **options), None, options)
+
+    for_each(refuse, nodes, drivers)
 
 
 def wait_direct(nodes, call, room):

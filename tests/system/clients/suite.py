@@ -226,6 +226,41 @@ def test_an_untrusted_address_is_tried_once(nodes, call):
         equal(call("send", room, "a", from_uid="ann")["message_seq"], 1)
 
 
+def test_a_large_body_waits_for_the_check_of_its_token(nodes, call):
+    """A real node can destroy its refusal by chance. This one always would."""
+    if call.language == "go":  # it asks with "Expect", as Python's own connections do
+        return
+    options, requests = call.transports()[-1], []
+
+    class Node(Handler):
+        def do_GET(self):
+            requests.append(self.command)
+            if reply := replies.pop(0)(None):
+                self.reply(*reply)
+
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.do_GET()
+
+    def sent(_):
+        return 201, b'{"message_seq":1,"message_id":"1"}', {"Content-Type": "application/json"}
+
+    with serving(Node) as port, contextlib.ExitStack() as stack:
+        stack.callback(call.connect, nodes.servers())
+        call.connect(f"127.0.0.1:{port}", is_direct=False, retry_for=0, **options)
+        for replies, error, methods in (
+            ([refusal(401, "unauthorized")], ["Denied", "unauthorized"], ["GET"]),
+            ([lambda _: None] * 9, ["Unavailable", "no_reply"], ["GET"]),
+            ([instead(401), sent], None, ["GET", "POST"]),  # a proxy that passes only some paths
+            ([sent], None, ["POST"]),
+            ([lambda _: None] * 9, ["OutcomeUnknown", "no_reply"], ["POST"]),  # the token is revoked
+            ([refusal(401, "unauthorized")], ["Denied", "unauthorized"], ["GET"]),
+        ):
+            requests.clear()
+            equal(call.error("send", "2/large", "\u20ac" * 22_000, from_uid="ann"), error)
+            equal(sorted(set(requests)), methods)  # a browser may repeat a request by itself
+
+
 def fails_for(room, status, code):
     """A fault for a sync: one channel has an error."""
     channel_type, channel_id = room.split("/", 1)

@@ -12,13 +12,14 @@ from collections.abc import Callable, Mapping, Sequence
 
 import httpx
 
-from .connections import Pool
+from .connections import Look, Pool
 from .errors import Invalid, LetheError, OutcomeUnknown, Problem, Unavailable, error_of, problem_of, require
 from .exchanges import Exchange
 from .httpx_clients import HttpClient
 from .leaders import CHANNEL_PATH, Answer, Inquiry, Leaders, Watch, digits_in
 from .parameters import given, query_text, seconds
 from .payloads import Json, from_json, to_json
+from .sockets import MAX_UNASKED_BYTES
 from .waiting import Pending, Stop
 
 MAX_WAIT = 20  # seconds for which a node is asked to hold one request
@@ -215,6 +216,7 @@ class Transport:
         self.node = chance.randrange(len(self.servers))  # the home node: where a call begins without a hint
         self.leaders = Leaders(len(self.servers))
         self.pool = pool_class(tls_context(self.servers, verify), http_client)
+        self.knows_token: set[int] = set()  # the nodes that have not refused the token in `check_token`
         self.waiter = self.pool.waiter
         self.stop = Stop()  # of each tail, watch and waiting sync
 
@@ -300,6 +302,8 @@ class Transport:
             # The address of a leader may have passed to another cluster, which then refuses.
             exchange.headers["lethe-cluster"] = watch.cluster
         look = functools.partial(self.look, watch) if watch else None
+        if self.pool.http_client and len(content or b"") > MAX_UNASKED_BYTES and node not in self.knows_token:
+            await self.check_token(node, exchange, attempts, look)
         try:
             await self.pool.run(exchange, attempts.stop, look)
             if exchange.status == 417 and exchange.has_asked:  # a proxy refuses the header Expect
@@ -308,10 +312,13 @@ class Transport:
         except (httpx.InvalidURL, httpx.LocalProtocolError, UnicodeError):
             raise Invalid(problem_of("bad_parameter", "the path, the query or a header is not valid in HTTP")) from None
         except (httpx.RequestError, ssl.SSLError) as error:
+            self.knows_token.discard(node)  # it may have been revoked
             raise failure_without_reply(server, error) from None
         body, headers = b"".join(exchange.parts), exchange.reply_headers
         logger.debug("%s at %s: status %d", request.method, server, exchange.status)
         self.leaders.learn(node, request.path, exchange.status, headers)
+        if exchange.status == 401:
+            self.knows_token.discard(node)
         if not exchange.is_success:
             raise failure_of(exchange.status, headers, body, attempts)
         if lines is None:
@@ -319,6 +326,24 @@ class Transport:
         if not lines.is_complete:
             raise strange_reply()
         return Reply(lines.items, body, headers)
+
+    async def check_token(self, node: int, large: Exchange, attempts: Attempts, look: Look | None) -> None:
+        """Raises the refusal of the token, which a large body could destroy. httpx cannot wait for "100 Continue", so
+        this asks with a small request. To ask only after a lost reply would not show that nothing was applied."""
+        headers = {name: large.headers[name] for name in ("authorization", "lethe-cluster") if name in large.headers}
+        exchange = self.exchange_of(Request("GET", "/v1/cluster", headers=headers), large.server, None)
+        try:
+            await self.pool.run(exchange, attempts.stop, look)
+        except (httpx.InvalidURL, httpx.LocalProtocolError, UnicodeError):
+            return  # the large request is not valid either, and reports that
+        except (httpx.RequestError, ssl.SSLError) as error:
+            failure = failure_without_reply(large.server, error)
+            failure.is_unknown = False
+            raise failure from None
+        if exchange.status == 401 and (problem := problem_in(401, exchange.reply_headers, b"".join(exchange.parts))):
+            raise attempts.refused(problem)
+        if exchange.status < 500:
+            self.knows_token.add(node)
 
     def exchange_of(self, request: Request, server: str, content: bytes | None) -> Exchange:
         headers = self.headers.copy()

@@ -24,6 +24,8 @@ const UNTRUSTED = /^(CERT_\w+|UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)_\w+|\w*SELF_SIG
 const QUESTION_TIME = 2000;
 /** Of the path, the query and the headers. No node accepts more, and its refusal can get lost. */
 const MAX_HEAD_BYTES = 24 << 10;
+/** A node that refuses a token reads only so much of the body, and then closes the connection. */
+const MAX_UNASKED_BYTES = 64 << 10;
 const FIRST_PAUSE = 50;
 const MAX_PAUSE = 2000;
 
@@ -205,17 +207,28 @@ async function readLines(exchange: Exchange, response: Response, isLast: IsLastL
   return items;
 }
 
-async function readReply(call: Call, exchange: Exchange, response: Response): Promise<Reply> {
-  const { headers, ok } = response;
-  if (ok && call.isLastLine) return { value: await readLines(exchange, response, call.isLastLine), text: "", headers };
-
+async function readText(exchange: Exchange, response: Response): Promise<string> {
   let text = "";
   await exchange.read(response, (part) => {
     text += part;
     return false;
   });
+  return text;
+}
+
+async function readReply(call: Call, exchange: Exchange, response: Response): Promise<Reply> {
+  const { headers, ok } = response;
+  if (ok && call.isLastLine) return { value: await readLines(exchange, response, call.isLastLine), text: "", headers };
+
+  const text = await readText(exchange, response);
   if (!ok) throw failureOf(response, text);
   return { value: valueOf(call, response, text), text, headers };
+}
+
+/** A unit of a string takes up to three bytes. */
+function isLarge(body = ""): boolean {
+  if (body.length > MAX_UNASKED_BYTES) return true;
+  return 3 * body.length > MAX_UNASKED_BYTES && new TextEncoder().encode(body).length > MAX_UNASKED_BYTES;
 }
 
 /** Throws the refusal that a node would send. */
@@ -337,6 +350,8 @@ export class Transport {
   private readonly timeout: number;
   private readonly token?: string;
   private readonly ownFetch: ClientOptions["fetch"];
+  /** By node: it has not refused the token in `checkToken`. */
+  private readonly knowsToken: boolean[] = [];
 
   constructor(servers: string | readonly string[], options: ClientOptions) {
     only(options, ["token", "timeout", "retryFor", "fetch", "logger"]);
@@ -426,10 +441,15 @@ export class Transport {
     checkSignal(call.signal);
     const withdraw = onAbort(call.signal, () => exchange.abort());
     const watching = watch && setInterval(() => this.look(watch, exchange), TICK);
+    let isSent = false;
     let isRead = false;
     try {
       const reply = await exchange.run(async () => {
+        if (!this.knowsToken[node] && isLarge(body)) await this.checkToken(node, call, exchange);
+        checkSignal(signal);
+        isSent = true;
         const response = await this.send(node, call, body, exchange);
+        if (response.status === 401) this.knowsToken[node] = false;
         if (!signal.aborted) this.leaders.learn(node, call.path, response);
         return await readReply(call, exchange, response);
       });
@@ -437,15 +457,29 @@ export class Transport {
       return reply;
     } catch (error: any) {
       if (error instanceof Failed || error instanceof LetheError) throw error;
+      if (!signal.aborted) this.knowsToken[node] = false; // it may have been revoked
       const cause = signal.aborted ? "timeout" : error?.cause?.code ?? error?.message;
       const detail = `${this.servers[node]}: ${cause}`;
       if (UNTRUSTED.test(cause)) throw new Failed(problemOf("tls_untrusted", detail), false, 0, true);
-      throw new Failed(problemOf("no_reply", detail), !NOT_SENT.includes(cause));
+      throw new Failed(problemOf("no_reply", detail), isSent && !NOT_SENT.includes(cause));
     } finally {
       clearInterval(watching);
       withdraw();
       if (!isRead) exchange.abort();
     }
+  }
+
+  /**
+   * Throws the refusal of the token, which a large body could destroy. `fetch` cannot wait for "100 Continue", so this
+   * asks with a small request. To ask only after a lost reply would not show that nothing was applied.
+   */
+  private async checkToken(node: number, large: Call, exchange: Exchange): Promise<void> {
+    const given = Object.entries(large.headers ?? {}).filter(([name]) => /^(authorization|lethe-cluster)$/i.test(name));
+    const call = { method: "GET", path: "/v1/cluster", headers: Object.fromEntries(given), signal: large.signal };
+    const response = await this.send(node, call, undefined, exchange);
+    const problem = problemIn(response, await readText(exchange, response));
+    if (problem?.status === 401) throw errorOf(problem);
+    this.knowsToken[node] = response.status < 500;
   }
 
   private send(node: number, call: Call, body: string | undefined, exchange: Exchange): Promise<Response> {
