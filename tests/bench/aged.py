@@ -17,7 +17,7 @@ import time
 
 from tests import lib
 
-from .nodes import machine
+from .report import print_row, print_setup, print_table
 
 LIVE, STEP, REPEATS = 1000, 90, 20
 
@@ -145,15 +145,15 @@ def main():
     parser.add_argument("--deleted", type=int, default=1000000, help="a multiple of 1,000")
     parser.add_argument("--rounds", type=int, default=7, choices=range(1, 21))
     args = parser.parse_args()
+    print_setup()
     results = {case: measure(case, args.deleted, args.rounds) for case in args.cases}
-    print(machine())
-    print(" " * 22 + "".join(f"{case:>22}" for case in results))
+    print_table(["CPU time, old channel / new channel", *results])
     for name in REQUESTS:
         cells = [
             f"{statistics.median(ratios[name]):.1f} ({min(ratios[name]):.1f}-{max(ratios[name]):.1f})"
             for ratios in results.values()
         ]
-        print(f"{name:22}" + "".join(f"{cell:>22}" for cell in cells))
+        print_row([name, *cells])
 
 
 if __name__ == "__main__":

@@ -28,7 +28,8 @@ import tempfile
 from tests import lib
 from tests.lib.go import go_in
 
-from .nodes import Nodes, machine, own_cpu_s
+from .nodes import Nodes, own_cpu_s
+from .report import print_row, print_setup, print_table
 
 CALLERS = os.path.join(os.path.dirname(__file__), "callers")
 PAGE = 50
@@ -101,12 +102,11 @@ def measure_cpu(nodes, language, commands, options):
             ][WARM_ROUNDS:]
 
             for way in LANGUAGES[language][1]:
-                cells = [f"{statistics.median(times[way, 'now'] for times in rounds):5.0f} µs"]
-                for label, other in (("bare", ("bare", "now")), ("before", (way, "before"))):
-                    if other in callers:
-                        ratio = statistics.median(times[way, "now"] / times[other] for times in rounds)
-                        cells.append(f"{ratio:5.2f} x {label}")
-                print(f"{language:11}{way:12}{kind:7}", *cells, flush=True)
+                cells = [f"{statistics.median(times[way, 'now'] for times in rounds):,.0f}"]
+                for other in [("bare", "now")] + [(way, "before")] * bool(options.against):
+                    ratios = [times[way, "now"] / times[other] for times in rounds if other in times]
+                    cells.append(f"{statistics.median(ratios):.2f} x" if ratios else "–")
+                print_row([f"{language}, `{way}`", kind, *cells])
 
 
 def measure_memory(nodes, language, command, counts):
@@ -118,8 +118,7 @@ def measure_memory(nodes, language, command, counts):
                 caller.work("export", f"2/export-{count}", 1, count)
                 peaks.append(caller.peak_mib())
 
-        cells = ", ".join(f"{peak:.0f} MiB for {count:,}" for peak, count in zip(peaks, counts))
-        print(f"{language:11}{way:12}export  {cells}: {peaks[1] / peaks[0]:.2f} x", flush=True)
+        print_row([f"{language}, `{way}`", *(f"{peak:.0f} MiB" for peak in peaks)])
 
 
 def main():
@@ -135,7 +134,7 @@ def main():
     if unknown := (set(options.languages) - set(LANGUAGES)) | (set(parts) - {"cpu", "memory"}):
         parser.error(f"no such language or part: {', '.join(unknown)}")
 
-    print(machine())
+    print_setup()
     checkouts = {"now": lib.ROOT} | ({"before": os.path.abspath(options.against)} if options.against else {})
     with tempfile.TemporaryDirectory(prefix="lethe-") as scratch:
         commands = {
@@ -148,6 +147,7 @@ def main():
         }
 
         if "cpu" in parts:
+            print_table(["client", "call", "CPU µs", "against bare"] + ["against before"] * bool(options.against))
             with Nodes("--cluster-slot-count=3") as nodes:
                 fill(nodes, "2/pages", 2 * PAGE)
                 for language, by_checkout in commands.items():
@@ -155,6 +155,7 @@ def main():
 
         if "memory" in parts:
             counts = [options.messages // 10, options.messages]
+            print_table(["peak memory of an export", *(f"{count:,} messages" for count in counts)])
             with Nodes("--cluster-slot-count=3", count=1) as nodes:
                 for count in counts:
                     fill(nodes, f"2/export-{count}", count)

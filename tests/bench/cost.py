@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """bench-cost: measures the CPU time and disk writes per operation, for one build or for two in turn.
 
-    python3 -m tests.bench.cost [--against DIR] [--rounds N] [--work put-64,bulk,...] [--option --x=y ...] [--json FILE]
+    python3 -m tests.bench.cost [--against DIR] [--rounds N] [--work put-64,bulk,...] [--option --x=y ...]
 
 For each kind of work, a new cluster of three nodes on loopback performs a fixed number of operations after a
 warm-up of half as many. The results are medians of the rounds, per operation, summed over all nodes: microseconds of
@@ -12,7 +12,6 @@ be compared on a busy machine. --against is the bin folder of the other build. -
 The work `idle` sends no requests. Its operation is a millisecond of one node.
 """
 import argparse
-import json
 import os
 import statistics
 import sys
@@ -20,7 +19,8 @@ import time
 
 from tests import lib
 
-from .nodes import Nodes, latency, machine
+from .nodes import Nodes, latency
+from .report import print_row, print_setup, print_table
 
 BULK = ["-c", "16", "-b", "100"]
 READ = ["-c", "64", "--preload", "1000"]
@@ -105,8 +105,7 @@ def measure(folder, name, options):
 
 
 def show(name, which, figures):
-    cells = "".join(f"{figures[f]:>10,.0f}" if f == "per_s" else f"{figures[f]:>8.2f}" for f in FIGURES)
-    print(f"{name:12} {which:7}{cells}", flush=True)
+    print_row([name, which, *(f"{figures[f]:,.{0 if f == 'per_s' else 2}f}" for f in FIGURES)])
 
 
 def main():
@@ -115,18 +114,15 @@ def main():
     parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--work", default="put-64,put-256,bulk")
     parser.add_argument("--option", action="append", default=[], help="flag for lethed; may be repeated")
-    parser.add_argument("--json", help="write all results to this file")
     options = parser.parse_args()
     builds = ([("before", options.against)] if options.against else []) + [("now", lib.BIN)]
-    print(machine())
-    print(f"{'work':12} {'build':7}" + "".join(f"{f:>10}" if f == "per_s" else f"{f:>8}" for f in FIGURES))
-    every = {}
+    print_setup()
+    print_table(["work", "build", *FIGURES])
     for name in options.work.split(","):
         runs = {which: [] for which, _ in builds}
         for _ in range(options.rounds):
             for which, folder in builds:
                 runs[which].append(measure(folder, name, options.option))
-        every[name] = runs
         middle = {
             which: {f: statistics.median(run[f] for run in taken) for f in FIGURES} for which, taken in runs.items()
         }
@@ -136,13 +132,7 @@ def main():
             ratio = {
                 f: 100 * (middle["now"][f] / middle["before"][f] - 1) if middle["before"][f] else 0 for f in FIGURES
             }
-            print(
-                f"{'':12} {'change':7}" + "".join(f"{ratio[f]:>+{9 if f == 'per_s' else 7}.0f}%" for f in FIGURES),
-                flush=True,
-            )
-    if options.json:
-        with open(options.json, "w", encoding="utf8") as file:
-            json.dump(every, file, indent=1)
+            print_row([name, "change", *(f"{ratio[f]:+.0f} %" for f in FIGURES)])
     return 0
 
 

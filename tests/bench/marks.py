@@ -18,9 +18,10 @@ import tempfile
 
 from tests import lib
 
-from .nodes import Nodes, machine, own_cpu_s
+from .nodes import Nodes, own_cpu_s
+from .report import print_row, print_setup, print_table
 
-FIGURES = "tables_mb", "memory_mb", "import_us"
+FIGURES = "MB more in tables", "MB more in memory", "CPU µs per imported line"
 
 
 def room(cluster):
@@ -71,16 +72,16 @@ def main():
     options = parser.parse_args()
     builds = ({"before": options.against} if options.against else {}) | {"now": lib.BIN}
     runs = {which: [] for which in builds}
-    print(machine())
+    print_setup()
     with tempfile.NamedTemporaryFile("w") as file:
         write_lines(file, options.lines)
         for _ in range(options.rounds):
             for which, folder in builds.items():
                 runs[which].append(measure(folder, options, file.name))
 
-    print(f"{'build':8}" + "".join(f"{name:>11}" for name in FIGURES))
+    print_table(["build", *FIGURES])
     for which, taken in runs.items():
-        print(f"{which:8}" + "".join(f"{statistics.median(values):>11.1f}" for values in zip(*taken)))
+        print_row([which, *(f"{statistics.median(values):.1f}" for values in zip(*taken))])
     return 0
 
 

@@ -22,6 +22,8 @@ from tests.system.prosody.server import HOST, ROOMS
 from tests.system.prosody.site import new_site
 from tests.system.prosody.user import ROOM
 
+from .report import print_row, print_setup, print_table
+
 TEXT = "word " * 20
 CONTACTS = 20
 NEW_MESSAGES = 20
@@ -112,10 +114,10 @@ def measure_calls(prosody):
     return {name: list(map(float, times)) for name, *times in rows}
 
 
-def print_table(title, rows):
-    print(f"\n| {title} | SQLite | Lethe | Lethe / SQLite |\n|---|--:|--:|--:|")
+def print_times(title, rows):
+    print_table([title, "SQLite", "Lethe", "Lethe / SQLite"])
     for name, (sql, lethe) in rows.items():
-        print(f"| {name} | {sql:.2f} | {lethe:.2f} | {lethe / sql:.1f} |")
+        print_row([name, f"{sql:.2f}", f"{lethe:.2f}", f"{lethe / sql:.1f}"])
 
 
 def main():
@@ -134,15 +136,15 @@ def main():
         begun = time.monotonic()
         prosody.ctl("mod_storage_lethe", "import", "sql", timeout=3600)
         count = (arguments.users + 1) * arguments.messages
-        print(f"Prosody {prosody.version}: imported {count} messages in {time.monotonic() - begun:.1f} s")
+        print_setup(f"Prosody {prosody.version}: imported {count} messages in {time.monotonic() - begun:.1f} s")
 
         mornings = {}
         for name, catch_up in archives.mornings().items():
             for configuration in configurations:
                 prosody.configure(configuration)
                 mornings.setdefault(name, []).append(measure_morning(prosody, archives.users, catch_up))
-        print_table("a morning, in CPU seconds", mornings)
-        print_table("a call, in milliseconds", measure_calls(prosody))
+        print_times("a morning, in CPU seconds", mornings)
+        print_times("a call, in milliseconds", measure_calls(prosody))
 
 
 if __name__ == "__main__":

@@ -56,8 +56,8 @@ static void bench_entries(double seconds, uint32_t batch, uint32_t bytes)
         busy = cpu_s() - began;
     }
     must(group_last(&group, 3) == entries + 1, "a replica lacks entries");
-    printf("entries: %.0f/s of CPU time, three replicas, batches of %u, %u bytes each\n", (double)entries / busy, batch,
-           bytes);
+    printf("| entries per second of CPU time: three replicas, batches of %u, %u bytes each | %.0f |\n", batch, bytes,
+           (double)entries / busy);
     group_done(&group);
 }
 
@@ -89,9 +89,9 @@ static void bench_idle(uint32_t count, uint32_t bytes)
         for (uint32_t i = 0; i < count; i++)
             group_tick(&groups[i], 1);
     double busy = cpu_s() - began, lasted = IDLE_TICKS * TICK_MS / 1000.0;
-    printf("idle: %u groups cost %.2f %% of a core per node at a tick of %d ms (all nodes: %.2f %%)\n", count,
-           100 * busy / lasted / NODES, TICK_MS, 100 * busy / lasted);
-    printf("memory: %zu bytes per idle group and node\n", used / count / NODES);
+    printf("| %u idle groups at a tick of %d ms, %% of a core per node | %.2f |\n", count, TICK_MS,
+           100 * busy / lasted / NODES);
+    printf("| bytes of memory per idle group and node | %zu |\n", used / count / NODES);
     for (uint32_t i = 0; i < count; i++)
         group_done(&groups[i]);
     free(groups);
@@ -107,6 +107,7 @@ int main(int argc, char **argv)
         (void)fprintf(stderr, "usage: bench-raft [seconds] [idle groups] [batch] [bytes]\n");
         return 2;
     }
+    printf("\n| the Raft core | result |\n|---|--:|\n");
     bench_idle(groups, bytes); /* first, before the heap is fragmented */
     bench_entries(seconds, batch, bytes);
     return 0;
