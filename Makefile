@@ -11,7 +11,7 @@
 #   FEATURE_LEVEL=n           build with a lower feature level (for tests)
 #   BUILD=folder              folder for products (default: build, build-release or build-<sanitizer>)
 #   TESTED_ROCKSDB=x.y        build with this version of RocksDB, in order to test it (see src/store/README.md)
-#   ROCKSDB=system|release    the system's RocksDB, or that of `make rocksdb` (default for packages and benchmark pages)
+#   ROCKSDB=system|release    the system's RocksDB, or that of `make rocksdb` (default for packages and some benchmarks)
 #   ROCKSDB_LIBS=flags        link with these in place of the system's -lrocksdb
 #   T=module                  with `make unit`: only the tests of this module; also module/suite, module/test
 #   CC AR PKG_CONFIG          the tools; CPPFLAGS, CFLAGS, LDFLAGS and LDLIBS follow our flags, so they override them
@@ -29,7 +29,7 @@ endif
 
 empty :=
 comma := ,
-ifneq ($(filter rocksdb bench-compare bench-growth bench-purges bench-restore bench-sick,$(MAKECMDGOALS)),)
+ifneq ($(filter rocksdb bench-chat bench-compare bench-erasures bench-growth bench-purges bench-restore bench-sick,$(MAKECMDGOALS)),)
 ROCKSDB ?= release
 endif
 DEB_ROCKSDB := $(or $(ROCKSDB),release)

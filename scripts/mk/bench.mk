@@ -4,23 +4,21 @@ PEER_BENCH_OBJECTS := $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/bench/peers/*
 $(BUILD)/bin/peer-bench: $(PEER_BENCH_OBJECTS) $(call archives,load $(NEED_load))
 	$(call link,load $(NEED_load))
 
-$(BUILD)/tools/slow-reads.so: tests/bench/slow_reads.c
-	@mkdir -p $(@D)
-	$(say) CC $@
-	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -U_FORTIFY_SOURCE -Wall -Wextra $(filter -Werror,$(WARN)) -fPIC -shared -o $@ $<
-
-.PHONY: bench-aged bench-compare bench-limits bench-quick
+.PHONY: bench-aged bench-chat bench-compare bench-erasures bench-limits
 bench-aged: all ## compare requests in a channel after a million deletes with those in a new channel
 	$(Q)$(RUN_SUITE).bench.aged $(ARGS)
 
-bench-limits: all $(BUILD)/tools/slow-reads.so ## measure overload, failover, slow reads and other limits (ARGS=slow-reads)
+bench-limits: all ## measure failover, start, large deletes, backups, overload and idle readers (ARGS=failover)
 	$(Q)$(RUN_SUITE).bench.limits $(ARGS)
 
-bench-compare: all $(BUILD)/bin/peer-bench ## compare Lethe with etcd, NATS, Redis, RabbitMQ and PostgreSQL (ARGS=--chat, --nats, --erasures); writes docs/benchmarks.md
+bench-compare: all $(BUILD)/bin/peer-bench ## compare the rates of Lethe with NATS, etcd, RabbitMQ and Redis (ARGS=--only=lethe)
 	$(Q)$(RUN_SUITE).bench.compare $(ARGS)
 
-bench-quick: all ## measure Lethe for two minutes, and compare with the stored results
-	$(Q)$(RUN_SUITE).bench.compare --quick $(ARGS)
+bench-chat: all $(BUILD)/bin/peer-bench ## compare the costs of a chat in Lethe and in PostgreSQL
+	$(Q)$(RUN_SUITE).bench.chat $(ARGS)
+
+bench-erasures: all $(BUILD)/bin/peer-bench ## measure erasures and routine purges beside a chat (ARGS=--gb=9)
+	$(Q)$(RUN_SUITE).bench.erasures $(ARGS)
 
 $(BUILD)/tools/slow-syncs: tests/bench/slow_syncs.c
 	@mkdir -p $(@D)
@@ -28,15 +26,15 @@ $(BUILD)/tools/slow-syncs: tests/bench/slow_syncs.c
 	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -Wall -Wextra $(filter -Werror,$(WARN)) -pthread -o $@ $<
 
 .PHONY: bench-sick
-bench-sick: all $(BUILD)/tools/slow-syncs ## measure what a sick node, a hot channel or a full disk costs (ARGS=syncs); writes docs/benchmarks.md
+bench-sick: all $(BUILD)/tools/slow-syncs ## measure what a sick node, a hot channel or a full disk costs (ARGS=syncs)
 	$(Q)$(RUN_SUITE).bench.sick $(ARGS)
 
 .PHONY: bench-purges
-bench-purges: all ## count the bytes that routine purges and erasures write (ARGS=recent); writes docs/benchmarks.md
+bench-purges: all ## count the bytes that routine purges and erasures write (ARGS=recent)
 	$(Q)$(RUN_SUITE).bench.purges $(ARGS)
 
 .PHONY: bench-restore
-bench-restore: all ## restore nine nodes in parts, and measure what each stores and sends (ARGS=--gb=10); writes docs/benchmarks.md
+bench-restore: all ## restore nine nodes in parts, and measure what each stores and sends (ARGS=--gb=10)
 	$(Q)$(RUN_SUITE).bench.restore $(ARGS)
 
 .PHONY: bench-cost bench-growth bench-marks
@@ -50,7 +48,7 @@ bench-marks: all ## measure the room that 100,000 erased users take, and an impo
 bench-routes: all ## measure the CPU time of each route for applications, and of import, export and backup (ARGS=--against=FOLDER)
 	$(Q)$(RUN_SUITE).bench.routes $(ARGS)
 
-bench-growth: all ## measure how the costs grow with messages, nodes, slots, channels and clients; writes docs/growth.md
+bench-growth: all ## measure how the costs grow with nodes, messages and slots (ARGS=--only=messages)
 	$(Q)$(RUN_SUITE).bench.growth $(ARGS)
 
 .PHONY: bench-clients
@@ -67,18 +65,16 @@ $(BUILD)/bin/bench-raft: $(BUILD)/tests/bench/raft.o $(BUILD)/tests/unit/raft/gr
 	$(call link,base)
 
 .PHONY: bench-raft
-bench-raft: $(BUILD)/bin/bench-raft ## measure the Raft core: entries/s, and cost of idle groups
+bench-raft: $(BUILD)/bin/bench-raft $(BUILD)/bin/lethed ## measure the Raft core: entries/s, and cost of idle groups
+	$(Q)$(RUN_SUITE).bench.report
 	$(Q)$< $(ARGS)
 
-# The figures mean nothing at these sizes, so the pages go to the build folder. Other systems are left out, except
-# where they are installed.
-BRIEF_PAGES = $(BUILD)/bench-check
-BRIEF_COMPARISON = --only lethe$(if $(wildcard /usr/lib/postgresql/*/bin/postgres),$(comma)postgresql) --output $(BRIEF_PAGES)/costs.md
+# The figures mean nothing at these sizes. Other systems are left out, except where they are installed.
+BRIEF_CHAT = $(if $(wildcard /usr/lib/postgresql/*/bin/postgres),, --only lethe)
 .PHONY: bench-check
 bench-check: export ROCKSDB := $(ROCKSDB)
 bench-check: ## run each benchmark with the smallest sizes, and fail if one is broken
 	$(Q)scripts/install-deps build test test-all
-	$(Q)rm -rf $(BRIEF_PAGES) && mkdir -p $(BRIEF_PAGES)
 	$(Q)$(RUN_STEPS) "build: -j$(JOBS) all" \
 	    --then "once: bench-raft ARGS='1 100'" \
 	    "once: bench-aged ARGS='--deleted 1000 --rounds 1'" \
@@ -87,13 +83,12 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-clients ARGS='--rounds 1 --calls 5 --messages 1000'" \
 	    "once: bench-marks ARGS='--users 1000 --lines 1000'" \
 	    "once: bench-routes ARGS='--messages 20000 --seconds 0.1'" \
-	    "once: bench-quick ARGS='--seconds 1'" \
-	    "once: bench-compare ARGS='--seconds 1 --rounds 1 --output $(BRIEF_PAGES)/rates.md'" \
-	    "once: bench-compare ARGS='--chat --millions 0.02 --rounds 1 $(BRIEF_COMPARISON)'" \
-	    "once: bench-compare ARGS='--erasures --gb 0.06 --parts all --blocked 10 --count 1 $(BRIEF_COMPARISON)'" \
-	    "once: bench-growth ARGS='--quick --seconds 1 --rounds 1 --output $(BRIEF_PAGES)/growth.md'" \
-	    "once: bench-sick ARGS='well killed --nodes 3 --only lethe --seconds 2 --output $(BRIEF_PAGES)/sick.md'" \
-	    "once: bench-sick ARGS='full-disk --rounds 1 --output $(BRIEF_PAGES)/full-disk.md'" \
-	    "once: bench-purges ARGS='--millions 0.03 --output $(BRIEF_PAGES)/purges.md'" \
-	    "once: bench-restore ARGS='--gb 0.07 --output $(BRIEF_PAGES)/restore.md'" \
+	    "once: bench-compare ARGS='--seconds 1 --rounds 1'" \
+	    "once: bench-chat ARGS='--millions 0.02 --rounds 1$(BRIEF_CHAT)'" \
+	    "once: bench-erasures ARGS='--gb 0.06 --count 1'" \
+	    "once: bench-growth ARGS='--quick --seconds 1 --rounds 1'" \
+	    "once: bench-sick ARGS='well killed --nodes 3 --only lethe --seconds 2'" \
+	    "once: bench-sick ARGS='full-disk --rounds 1'" \
+	    "once: bench-purges ARGS='--millions 0.03'" \
+	    "once: bench-restore ARGS='--gb 0.07'" \
 	    "once: bench-limits ARGS='--scale 0.01'"

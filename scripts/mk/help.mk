@@ -19,7 +19,7 @@ Test it (tests/README.md)
                     make api-check, make fuzz, make mutants
   make soak         more tests, with new seeds, for three hours
 Measure it
-  make bench-quick  compare with the stored results; with other systems: make bench-compare
+  make bench-cost   CPU time for each operation; compare with other systems: make bench-compare
 
 All targets and variables: make help ALL=1
 endef

@@ -20,12 +20,10 @@ import random
 import shutil
 import tempfile
 
-from tests import lib
-
-from . import chat
 from .nodes import Nodes, bytes_in
 
 GB = 10**9
+MEMORY = "1GiB"
 ROOMS, ROOMS_OF_USER = 200000, 5
 VICTIMS, LONERS = 500, 10
 HISTORY_BEGINS_MS = 1700000000000
@@ -75,7 +73,7 @@ class Store(Nodes):
 
     def __init__(self, saved=None):
         # The log tells when a routine purge begins and ends.
-        super().__init__(f"--storage-memory-bytes={chat.MEMORY}", "--log-level=info", count=1)
+        super().__init__(f"--storage-memory-bytes={MEMORY}", "--log-level=info", count=1)
         self.only = self.node(1)
         self.stored, self.history = (0, 0)  # messages of the chat: all of them, and those of the history
         self.victim_paths = []  # for each victim, the path of one message in each room; these do not expire
@@ -138,13 +136,6 @@ class Store(Nodes):
         reply = self.only.insist("POST", "/v1/messages:delete", {"from_uid": name, **more}, expect=202)
         return reply.headers["location"]
 
-    def block_users(self, count):
-        for first in range(0, count, 100):
-            jobs = [
-                self.delete_user(f"blocked-{number}", block=True) for number in range(first, min(first + 100, count))
-            ]
-            lib.wait_job(self.only, jobs[-1], 900)
-
 
 def grow(folder, gigabytes, smaller):
     """Returns the folder of a saved store of this size. If it is missing, makes it from a smaller one, or from none."""
@@ -160,13 +151,3 @@ def grow(folder, gigabytes, smaller):
                 store.settle_tables()
             store.save(saved)
     return saved
-
-
-def with_blocks(saved, count):
-    """Returns the folder of the same store with so many blocked users."""
-    blocked = f"{saved}-{count}-blocked"
-    if not os.path.exists(blocked):
-        with Store(saved) as store:
-            store.block_users(count)
-            store.save(blocked)
-    return blocked

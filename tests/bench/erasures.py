@@ -1,12 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The part of bench-compare that erases messages and users beside steady sends, and counts what that costs.
+"""bench-erasures: erases users on one node beside 1,000 sends a second, and counts what that costs.
 
-A run takes one store through several phases, each with its own figures. The first phases have the plain workload, which
-consists of sends. The others have the real chat, in which messages also expire, and users delete and edit. Each
-workload begins with a phase without erasures, and the bytes of that phase are subtracted from those of the later ones.
+    python3 -m tests.bench.erasures [--gb N,...] [--parts PART,...] [--count N] [--stores DIR]
 
-erasure_stores.py makes the stores, and erasure_page.py presents the figures.
+The node has a store of large messages that do not compress (erasure_stores.py), and plays a real chat: old messages
+expire as fast as new ones arrive, and for each 100 sends, one message is deleted and one is edited. Each erased user
+has written in five rooms. The parts (default: all):
+
+    chat              an erasure every 5 seconds, one after a pause, and one that also removes the user's rooms
+    routine           a routine purge
+    routine-erasures  a routine purge beside erasures, for the time until their certificates
+    postgresql        the erasure of a message in PostgreSQL, which has the same large messages and no other load
+
+A run takes one store through several phases. The chat begins with a phase without erasures, and the bytes of that phase
+are subtracted from those of the later ones. These still include merging that the node would otherwise do later.
 """
+import argparse
 import base64
 import collections
 import concurrent.futures
@@ -18,12 +27,14 @@ import random
 import signal
 import statistics
 import subprocess
+import sys
+import tempfile
 import threading
 import time
 
 from tests import lib
 
-from . import chat
+from .chat import Load, Postgresql, postgresql_folder
 from .erasure_stores import (
     BATCH,
     GB,
@@ -38,20 +49,19 @@ from .erasure_stores import (
     loner_name,
     long_sentences,
     victim_name,
-    with_blocks,
 )
 from .nodes import cost_of, latency, sentences
+from .report import print_setup, print_table, show, step, version_of
 
 RATE, PERIOD_S = 1000, 5  # sends in a second; time between two erasures
 CHANGE_RATE = RATE // 100  # deletes in a second, and as many edits
 RECENT_S = 5  # the age of a recent message when its sender deletes or edits it
-LONG_RUN_MESSAGES_OF_GB, RARE_ERASURES = 1500000, 4  # the long run fills level 0 several times
 USUAL_DEADLINE = "24h"
 ROUTINE_BEGINS, ROUTINE_ENDS = ("a routine purge begins", "kind=routine")  # words in the log of the node
 
-# What --parts can select. The first ones are measured in a store of each size, the others once.
-PARTS_OF_RUN = ("plain", "messages", "chat", "routine", "routine-erasures")
-COMPARISONS = ("long-run", "blocked", "bulk", "postgresql")
+PARTS_OF_RUN = ("chat", "routine", "routine-erasures")  # measured in a store of each size
+PARTS = (*PARTS_OF_RUN, "postgresql")
+QUIET_CHAT = ("chat_none", "chat_between", "chat_before_forget")  # the phases without erasures and purges
 
 
 def usage(pids):
@@ -66,11 +76,6 @@ def used_since(before, pids):
 
 def sleep_until(moment):
     time.sleep(max(0, moment - time.monotonic()))
-
-
-def show(title, figures):
-    rounded = json.loads(json.dumps(figures), parse_float=lambda text: round(float(text), 2))
-    print(f"{time.strftime('%X')} {title}: {json.dumps(rounded)}", flush=True)
 
 
 # ---- the workloads ---------------------------------------------------------------------------------
@@ -184,11 +189,6 @@ class Run:
             lambda: self.node.ask("GET", f"{path}/certificate?wait=5s").status == 200, 1800, f"{path} is purged"
         )
 
-    def erase_message(self):
-        path = self.store.victim_paths[self.victims.popleft()][0]
-        reply = self.node.ask("DELETE", f"{path}?erase=true", expect=200)
-        self.wait_certificate(f"/v1/deletes/{reply.json['delete_id']}")
-
     def erase_user(self):
         self.wait_certificate(self.store.delete_user(victim_name(self.victims.popleft()), erase=True))
 
@@ -228,16 +228,16 @@ class Run:
             sleep_until(asked + PERIOD_S)
         return {"erasures": len(waits), "wait_s": statistics.mean(waits), "longest_wait_s": max(waits)}
 
-    def count_files(self):
-        return {
-            "gb": self.store.table_bytes() / GB,
-            "tables": sum(name.endswith(".sst") for name in os.listdir(f"{self.node.data_dir}/db")),
-            "open_files": len(os.listdir(f"/proc/{self.node.process.pid}/fd")),
-        }
+    def count_open_tables(self):
+        folder, count = f"/proc/{self.node.process.pid}/fd", 0
+        for name in os.listdir(folder):
+            with contextlib.suppress(FileNotFoundError):  # just closed
+                count += os.readlink(f"{folder}/{name}").endswith(".sst")
+        return count
 
     def purge_routinely(self, with_erasures):
         """Starts a routine purge, and returns when it has ended."""
-        figures = {"before": self.count_files(), "pending_deletes": self.metric("erasure_pending_deletes")}
+        figures = {"tables_before": self.count_open_tables()}
         log_offset = len(self.node.log_text())
 
         def logged(words):
@@ -258,7 +258,7 @@ class Run:
         line = lib.wait_until(lambda: logged(ROUTINE_ENDS), 3600, "the routine purge ends", pause=0.5)
 
         fields = dict(word.split("=", 1) for word in line.split() if "=" in word)
-        figures.update(purge_s=int(fields["ms"]) / 1000, slots=int(fields["slots"]), after=self.count_files())
+        figures.update(purge_s=int(fields["ms"]) / 1000, tables_after=self.count_open_tables())
         return figures
 
     # ---- phases
@@ -273,38 +273,31 @@ class Run:
         with steady_sends(self.store) as sends, self.changes.running() if self.is_real else contextlib.nullcontext():
             time.sleep(1)  # the clients connect
             before, events, began = (usage(self.store.pids()), self.count_events(), time.monotonic())
-            passes = self.metric("erasure_purges_total")
             figures = work()
 
             # Compactions that the work has caused belong to this phase.
             lib.wait_until(lambda: not self.metric("rocksdb_running_compactions"), 1800, "compactions end", pause=0.5)
             seconds = time.monotonic() - began
             figures.update(used_since(before, self.store.pids()), seconds=seconds, load=os.getloadavg()[0])
-            figures["passes"] = self.metric("erasure_purges_total") - passes
             rates = {kind: (count - events[kind]) / seconds for kind, count in self.count_events().items()}
 
         figures.update(latency(sends), per_s={"sends": sends["requests_per_s"], **rates})
         self.figures[name] = figures
         show(f"{self.figures['gb']:.1f} GB, {name}", figures)
         if self.is_real and rates["expiries"] < RATE / 2:
-            print(f"note: only {rates['expiries']:.0f} messages expired in a second, so this was no real chat")
+            step(f"note: only {rates['expiries']:.0f} messages expired in a second, so this was no real chat")
 
     def erasures(self, name, erase, count):
         self.phase(name, lambda: self.erase_each_period(erase, lambda done: done < count))
 
-    def play_plain(self, parts):
-        """The first erasures run in any case, so that no later phase pays for the bulk load."""
+    def warm_up(self):
+        """The first erasures are not in the table, so that no later phase pays for the bulk load."""
         self.store.chat("-b", BATCH, "-c", 4, "-n", 100, "--stored", self.store.stored)  # fills the caches
         self.store.stored += 100 * BATCH
         self.store.flush()
         self.store.settle_tables()
 
-        self.phase("none", lambda: self.stay_quiet(min(self.count, 4)))
         self.erasures("first", self.erase_user, 2)
-        if "messages" in parts:
-            self.erasures("message", self.erase_message, self.count)
-        if "plain" in parts:
-            self.erasures("user", self.erase_user, self.count)
 
     def begin_real_chat(self):
         """Sets a rule under which the first message of the history expires now."""
@@ -349,79 +342,12 @@ def run_in(saved, parts, count):
     """Returns the figures of a run in a copy of a saved store. count: erasures in a phase."""
     with Store(saved) as store:
         run = Run(store, count)
-        run.play_plain(parts)
-        if {"chat", "routine", "routine-erasures"} & set(parts):
-            run.play_real_chat(parts)
+        run.warm_up()
+        run.play_real_chat(parts)
         return run.figures
 
 
-# ---- comparisons -----------------------------------------------------------------------------------
-def send_in_parts(run, messages, parts, erases):
-    """Sends the messages in batches, and may erase a user after each equal part. Returns the messages of a part, the
-    MB that the node writes for each part, and the MB of an erasure itself."""
-    store, requests = run.store, max(1, messages // parts // BATCH)
-    before, totals_mb, erasures_mb = usage(store.pids()), [0], 0
-    for _ in range(parts):
-        store.chat("-b", BATCH, "-c", min(4, requests), "-n", requests, "--stored", store.stored)
-        store.stored += requests * BATCH
-        store.settle_tables()
-        if erases:
-            before_erasure = usage(store.pids())
-            run.erase_user()
-            store.settle_tables()
-            erasures_mb += used_since(before_erasure, store.pids())["mb"]
-        totals_mb.append(used_since(before, store.pids())["mb"])
-
-    # Merges are few and large. One just before the end would change the last total much, but hardly the slope.
-    part_mb = statistics.linear_regression(range(parts + 1), totals_mb).slope
-    figures = {"parts": parts, "messages": requests * BATCH, "mb": part_mb, "erasure_mb": erasures_mb / parts}
-    show("long run", {**figures, "totals_mb": totals_mb})
-    return figures
-
-
-def compare_long_runs(saved, gigabytes, count):
-    """Two copies of a store get the same messages: one without erasures, one with rare and then frequent ones."""
-    messages = round(gigabytes * LONG_RUN_MESSAGES_OF_GB)
-    with Store(saved) as store:
-        result = {"gb": store.table_bytes() / GB}
-        result["without"] = send_in_parts(Run(store, count), messages, 3 * count, erases=False)
-    with Store(saved) as store:
-        run = Run(store, count)
-        result["with"] = [
-            send_in_parts(run, messages, RARE_ERASURES, erases=True),
-            send_in_parts(run, count * RATE * PERIOD_S, count, erases=True),
-        ]
-    return result
-
-
-def compare_blocks(saved, blocked, count):
-    """The plain workload without blocked users, and with them."""
-    stores = {0: saved, blocked: with_blocks(saved, blocked)}
-    return {
-        "runs": [{"blocked": users, **run_in(store, ("messages", "plain"), count)} for users, store in stores.items()]
-    }
-
-
-def compare_bulk_loads(saved, size):
-    """The cost of the same bulk load in a store in which erasures have just ended, and in one without any."""
-    costs = {}
-    for name in ("erased", "untouched"):
-        with Store(saved) as store:
-            run = Run(store, 3)
-            if name == "erased":
-                run.erasures("user", run.erase_user, run.count)
-            else:
-                run.phase("none", lambda run=run: run.stay_quiet(run.count))
-            store.settle_tables()
-
-            before = usage(store.pids())
-            store.fill(size)
-            store.settle_tables()
-            costs[name] = used_since(before, store.pids())
-            show(f"bulk load, {name}", costs[name])
-    return {"gb": size / GB, **costs}
-
-
+# ---- PostgreSQL ------------------------------------------------------------------------------------
 def files_with(folder, text):
     """Which kinds of PostgreSQL's files have the text."""
     return [
@@ -434,10 +360,10 @@ def files_with(folder, text):
 def erase_in_postgresql(messages):
     """Deletes a message, and runs what should remove its bytes. Returns the cost of each step, and where they still
     are."""
-    with chat.Postgresql() as server:
+    with Postgresql() as server:
         server.start(1, long_sentences(TEXT_BYTES))
         secret = base64.b32encode(os.urandom(40)).decode()
-        server.run(chat.Load("send", 4, messages // BATCH, batch=BATCH))
+        server.run(Load("send", 4, messages // BATCH, batch=BATCH))
         server.sql(
             "INSERT INTO messages (room, seq, from_uid, client_msg_no, payload) VALUES ('secret', 1, 'ann', '1',"
             f" '{secret}')"
@@ -452,33 +378,109 @@ def erase_in_postgresql(messages):
             server.sql(statement)
             server.flush()
             server.settle()
-            step = {
+            figures = {
                 "statement": statement,
                 **used_since(before, server.pids),
                 "left_in": files_with(f"{server.folder}/0", secret),
             }
-            show("postgresql", step)
-            result["steps"].append(step)
+            show("postgresql", figures)
+            result["steps"].append(figures)
         return result
 
 
-def measure(parts, sizes, blocked, count, folder):
-    """Yields (name, figures) for each size and each comparison. sizes: in GB. folder: for the filled stores, which are
-    used again if they are there."""
-    stores = []
-    for gigabytes in sizes:
-        stores.append(grow(folder, gigabytes, stores[-1] if stores else None))
+# ---- the tables ------------------------------------------------------------------------------------
+def extra_mb(run, name):
+    """What a phase has written beyond its workload."""
+    return run[name]["mb"] - run["chat_none"]["usual_mb_per_s"] * run[name]["seconds"]
 
-    if set(parts) & set(PARTS_OF_RUN):
-        for saved in stores:
-            yield os.path.basename(saved), run_in(saved, parts, count)
 
-    if "long-run" in parts:
-        yield "long-run", compare_long_runs(stores[0], sizes[0], count)
-    if "blocked" in parts:
-        yield "blocked", compare_blocks(stores[0], blocked, count)
-    if "bulk" in parts:
-        yield "bulk", compare_bulk_loads(stores[0], sizes[0] * GB / 2)
-    if "postgresql" in parts:
-        contents = contents_of(stores[0])
-        yield "postgresql", erase_in_postgresql(contents["stored"] - contents["history"])
+def quiet_p99_ms(run):
+    """The p99 without erasures and purges. The first phase of the real chat can still be slow from the new rule, which
+    would flatter all others. So the best of its quiet phases counts."""
+    return min(run[name]["p99_ms"] for name in QUIET_CHAT if name in run)
+
+
+def cells_of(run):
+    """Yields the title and the cell of each row that the run has measured."""
+    yield "p99 of sends without erasures and purges, ms", f"{quiet_p99_ms(run):.1f}"
+    if "chat_user" in run:
+        yield "p99 of sends with frequent erasures, ms", f"{run['chat_user']['p99_ms']:.1f}"
+        for name, title in (
+            ("chat_user", "a frequent erasure"),
+            ("chat_rare", "an erasure after a pause"),
+            ("chat_forget", "an erasure with the user's rooms"),
+        ):
+            yield f"{title}: MB written", f"{extra_mb(run, name) / run[name]['erasures']:,.0f}"
+            yield f"{title}: seconds to the certificate", f"{run[name]['wait_s']:.1f}"
+
+    if purge := run.get("routine"):
+        yield "a routine purge: MB written", f"{extra_mb(run, 'routine'):,.0f}"
+        yield "a routine purge: seconds", f"{purge['purge_s']:.0f}"
+        yield "a routine purge: p99 of sends, ms", f"{purge['p99_ms']:.1f}"
+        yield "a routine purge: open tables before and after", f"{purge['tables_before']:,}, {purge['tables_after']:,}"
+    if purge := run.get("routine_user"):
+        yield "a routine purge: longest wait for a certificate, seconds", f"{purge['longest_wait_s']:.1f}"
+
+
+def print_runs(runs):
+    columns = [dict(cells_of(run)) for run in runs]
+    print_table(
+        ["size of the store", *(f"{run['gb']:.1f} GB" for run in runs)],
+        ([title, *(column[title] for column in columns)] for title in columns[0]),
+    )
+
+
+def print_postgresql(result):
+    rows = []
+    for figures in result["steps"]:
+        places = " and ".join(f"the {kind}" for kind in figures["left_in"]) or "no file"
+        rows.append([f"`{figures['statement']}`", f"{figures['mb']:,.1f}", places])
+    print_table([f"PostgreSQL with {result['gb']:.1f} GB, after a delete", "MB written", "the text is still in"], rows)
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument(
+        "--gb",
+        default="2",
+        type=lambda text: sorted(map(float, text.split(","))),
+        help="sizes of the store; PostgreSQL gets the smallest (default: %(default)s)",
+    )
+    parser.add_argument("--parts", default=PARTS, type=lambda text: text.split(","))
+    parser.add_argument(
+        "--count",
+        type=int,
+        default=8,
+        choices=range(1, 100),
+        metavar="N",
+        help=f"frequent erasures; a pause lasts N times {PERIOD_S} seconds (default: %(default)s)",
+    )
+    parser.add_argument("--stores", help="keep the filled stores in this folder below $TMPDIR, and use them again")
+    options = parser.parse_args()
+    if not set(options.parts) <= set(PARTS):
+        parser.error(f"the parts are {', '.join(PARTS)}")
+    return options
+
+
+def main():
+    options = parse_options()
+    programs = "postgresql" in options.parts and postgresql_folder()
+    print_setup(*([version_of(f"{programs}/postgres")] if programs else []))
+    if "postgresql" in options.parts and not programs:
+        print("- SKIP PostgreSQL: not installed; run scripts/install-deps bench", flush=True)
+
+    with tempfile.TemporaryDirectory(prefix="bench-erasures-") as folder:
+        stores = []
+        for gigabytes in options.gb:
+            stores.append(grow(options.stores or folder, gigabytes, stores[-1] if stores else None))
+
+        if set(options.parts) & set(PARTS_OF_RUN):
+            print_runs([run_in(saved, options.parts, options.count) for saved in stores])
+        if programs:
+            contents = contents_of(stores[0])
+            print_postgresql(erase_in_postgresql(contents["stored"] - contents["history"]))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """bench-purges: counts the bytes that the purges of one node write.
 
-    python3 -m tests.bench.purges [PART ...] [--millions N] [--stores DIR] [--output FILE]
+    python3 -m tests.bench.purges [PART ...] [--millions N] [--stores DIR]
 
 It loads a chat into one node, and runs each part in a copy of that store. The parts (default: all):
 
@@ -12,8 +12,8 @@ It loads a chat into one node, and runs each part in a copy of that store. The p
     retention  routine purges after the oldest messages have expired
     erasures   erasures of users and of single messages
 
-A run of all parts at the full size writes docs/benchmarks.md, and fails if a target is missed. To measure another
-build, set BUILD, and give another --output.
+The figures count all that the node writes during a purge, and in the compactions that follow it. A run of all parts
+prints a table, and at the full size fails if a target is missed. To measure another build, set BUILD.
 """
 import argparse
 import base64
@@ -27,12 +27,15 @@ import time
 
 from tests import lib
 
-from . import compare, purge_page
 from .erasure_stores import BATCH, HISTORY_BEGINS_MS, ROOMS_OF_USER, Store
-from .erasures import ROUTINE_BEGINS, ROUTINE_ENDS, USUAL_DEADLINE, show, usage
-from .nodes import machine
-from .purge_page import BUSY_SENDS, CHANGES, FULL_MILLIONS, MANY_DELETES, QUIET_SENDS, ROOMS, WARM_UP_PURGES
+from .erasures import ROUTINE_BEGINS, ROUTINE_ENDS, USUAL_DEADLINE, usage
+from .report import print_setup, print_table, show
 
+FULL_MILLIONS, ROOMS = 3.56, 40000
+QUIET_SENDS, BUSY_SENDS, CHANGES = 4860, 500000, 98  # between two routine purges
+MANY_DELETES = 50000
+WARM_UP_PURGES = 4  # after a bulk load, the first purges also make the upper levels small
+PURGES_IN_DEADLINE = 1 / 0.7  # a short routine purge is due after 70 % of erasure.deadline
 MEASURED_PURGES, ERASURES, OLD_CHANGES = 8, 6, 10
 TIMEOUT_S = 1800
 
@@ -221,16 +224,59 @@ PARTS = {
 }
 
 
+def later(costs):
+    return statistics.mean(costs[WARM_UP_PURGES:])
+
+
+def rows(run):
+    """Returns the title, the MB and the target of each row."""
+    retention_mb = statistics.mean(run["retention_mb"][1:])
+    return [
+        ("the bulk load", run["load_mb"], None),
+        (f"the first {WARM_UP_PURGES} routine purges after it, together", sum(run["recent_mb"][:WARM_UP_PURGES]), None),
+        (f"a later routine purge, after {CHANGES} changes of new messages", later(run["recent_mb"]), 25),
+        ("the most expensive of these", max(run["recent_mb"][WARM_UP_PURGES:]), None),
+        ("a later routine purge, if a tenth of the messages are old", later(run["old_mb"]), 50),
+        ("the most expensive of these", max(run["old_mb"][WARM_UP_PURGES:]), None),
+        (f"a routine purge of one new message, after {BUSY_SENDS:,} sends", run["busy_purge_mb"], None),
+        ("what each old message adds to a purge on such a node", run["busy_change_mb"], 10),
+        (f"a routine purge after {MANY_DELETES:,} deletes of messages of any age", run["many_mb"], None),
+        (f"a routine purge after the oldest {QUIET_SENDS:,} messages have expired", retention_mb, None),
+        (f"the same in a day, at {PURGES_IN_DEADLINE:.2f} purges", PURGES_IN_DEADLINE * retention_mb, None),
+        ("the first two erasures after the bulk load, together", run["first_erasures_mb"], None),
+        (f"a later erasure of a user with old messages in {ROOMS_OF_USER} rooms", run["user_mb"], None),
+        ("a later erasure of one old message", run["message_mb"], None),
+    ]
+
+
+def is_missed(mb, target):
+    return target is not None and mb > target
+
+
+def misses_a_target(run):
+    return any(is_missed(mb, target) for _, mb, target in rows(run))
+
+
+def print_run(run):
+    print_table(
+        [f"{run['messages']:,} messages in {run['store_mb']:,.0f} MB of tables", "MB written", "at most"],
+        (
+            [title, f"{mb:,.{int(mb < 10)}f}" + " (**missed**)" * is_missed(mb, target), target or ""]
+            for title, mb, target in rows(run)
+        ),
+    )
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART")
     parser.add_argument("--millions", type=float, default=FULL_MILLIONS, help="of messages (default: %(default)s)")
     parser.add_argument("--stores", help="keep the loaded store in this folder below $TMPDIR, and use it again")
-    parser.add_argument("--output", help="the page to write; needs all parts")
     options = parser.parse_args()
-    if not set(options.parts) <= set(PARTS) or (options.parts and options.output):
-        parser.error(f"the parts are {', '.join(PARTS)}; a page needs all of them")
+    if not set(options.parts) <= set(PARTS):
+        parser.error(f"the parts are {', '.join(PARTS)}")
 
+    print_setup()
     with tempfile.TemporaryDirectory(prefix="bench-purges-") as folder:
         saved = os.path.join(options.stores or folder, f"{options.millions:g}M")
         if not os.path.exists(saved):
@@ -245,17 +291,8 @@ def main():
     if options.parts:
         return 0
 
-    print(*purge_page.table(run), sep="\n")
-    is_full = options.millions == FULL_MILLIONS
-    if options.output or is_full:
-        report = {
-            "machine": machine(),
-            "command": f"python3 -m tests.bench.purges --millions {options.millions:g}",
-            "versions": compare.version_of([lib.LETHED, "--version"]),
-            "run": run,
-        }
-        compare.save(options.output or compare.PAGE, {"purges": report})
-    return int(is_full and purge_page.misses_a_target(run))
+    print_run(run)
+    return int(options.millions == FULL_MILLIONS and misses_a_target(run))
 
 
 if __name__ == "__main__":

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """bench-restore: restores nine nodes in three zones in nine parts, as docs/guides/restore.md says.
 
-    python3 -m tests.bench.restore [--gb N] [--output PAGE]
+    python3 -m tests.bench.restore [--gb N]
 
 One node stores random messages, is backed up, and is removed. The nine nodes are restored from the backups, with the
 1,024 open files of an ordinary shell. All messages are compared with those of the source, and then a zone is killed.
 The figures are bytes and slots, so the machine may be busy. TMPDIR needs room for five times the messages.
 
 Fails if a message differs or a target is missed. The target for the disk applies from 3 GB on: below that, the files
-that every node has count too much. From that size on, the results go to docs/benchmarks.md.
+that every node has count too much. A node's share is a third of all messages.
 """
 import argparse
 import collections
@@ -21,20 +21,25 @@ import resource
 import sys
 import tempfile
 import threading
-import time
 
 from tests import lib
 from tests.lib.history import slot_of
 from tests.lib.rescue import whole_channel
 
-from . import compare, restore_page
-from .nodes import Nodes, bytes_in, machine
+from .nodes import Nodes, bytes_in
+from .report import print_setup, print_table, step
 
 ZONES = "aaabbbccc"
 SLOTS, REPLICAS = 64, 3
 CHANNELS_OF_SLOT = 4
 MESSAGE_BYTES = 256 << 10
 HOURS = 6 * 3600  # the limit of a step that reads or writes all data
+FULL_GB = 3
+TARGETS = {  # figure: title, format, highest value
+    "stored": ("most bytes on the disk of one node, relative to its share", "{:.2f} x", 1.5),
+    "sent": ("most bytes that one node sends, relative to all messages", "{:.2f} x", 0.4),
+    "stopped": ("slots that stop when a zone is then killed", "{}", 0),
+}
 
 
 def channels_by_slot():
@@ -50,10 +55,6 @@ CHANNELS = [name for names in zip(*channels_by_slot()) for name in names]  # eac
 def in_parallel(work, items, threads=4):
     with concurrent.futures.ThreadPoolExecutor(threads) as pool:
         return list(pool.map(work, items))
-
-
-def step(words):
-    print(time.strftime("%H:%M:%S"), words, flush=True)
 
 
 def send(node, numbers):
@@ -183,26 +184,29 @@ def measure(gigabytes):
         }
 
 
+def is_missed(run, figure):
+    return run[figure] > TARGETS[figure][2] and (figure != "stored" or run["gb"] >= FULL_GB)
+
+
+def print_run(run):
+    rows = [
+        [title, form.format(run[figure]) + " (**missed**)" * is_missed(run, figure), form.format(target)]
+        for figure, (title, form, target) in TARGETS.items()
+    ]
+    rows.append(["messages compared with the source, all equal", f"{run['compared']:,}", ""])
+    print_table(["messages", f"{run['gb']:g} GB", "at most"], rows)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--gb", type=float, default=restore_page.FULL_GB, help="size of the messages (default: 3)")
-    parser.add_argument("--output", help="the page to write")
+    parser.add_argument("--gb", type=float, default=FULL_GB, help="size of the messages (default: 3)")
     options = parser.parse_args()
     resource.setrlimit(resource.RLIMIT_NOFILE, (1024, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
 
+    print_setup()
     run = measure(options.gb)
-    print(*restore_page.table([run]), sep="\n")
-    if options.output or options.gb >= restore_page.FULL_GB:
-        page = options.output or compare.PAGE
-        runs = compare.stored_results(page).get("restore", {}).get("runs", [])
-        report = {
-            "machine": machine(),
-            "command": "python3 -m tests.bench.restore --gb N",
-            "versions": compare.version_of([lib.LETHED, "--version"]),
-            "runs": sorted([run, *(old for old in runs if old["gb"] != run["gb"])], key=lambda one: one["gb"]),
-        }
-        compare.save(page, {"restore": report})
-    return int(any(restore_page.is_missed(run, figure) for figure in restore_page.TARGETS))
+    print_run(run)
+    return int(any(is_missed(run, figure) for figure in TARGETS))
 
 
 if __name__ == "__main__":

@@ -2,7 +2,7 @@
 """bench-sick: measures what a slow, stuttering or badly connected node costs the clients of a cluster.
 
     python3 -m tests.bench.sick [CASE ...] [--nodes 3,5] [--only lethe,etcd] [--against LETHED] [--jobs N]
-                                [--seconds N] [--rounds N] [--logs FOLDER] [--output FILE]
+                                [--seconds N] [--rounds N] [--logs FOLDER]
 
 Each case gets a new cluster with the default options, behind HAProxy as in docs/guides/proxy.md, and a steady load
 that repeats no request. A CASE is the beginning of a name below. `killed` is added where a target depends on it.
@@ -13,13 +13,12 @@ Most cases take a little over a minute, and all take about 45 minutes on two cor
 need root. The data is in /dev/shm, because clusters that share a disk delay each other's syncs; for a real disk, set
 TMPDIR and --jobs 1.
 
-Prints each target, and exits with 1 if one is missed, or if the machine is too busy to tell. A run of all cases writes
-its section of docs/benchmarks.md; others write a page only with --output.
+Prints each target and tables of the results. A failed request counts as one that took 10 seconds. Exits with 1 if a
+target is missed, or if the machine is too busy to tell.
 `scripts/install-deps test-all bench` installs HAProxy and etcd. For CPU time, see bench-cost.
 """
 import argparse
 import asyncio
-import collections
 import concurrent.futures
 import contextlib
 import dataclasses
@@ -35,9 +34,9 @@ from collections.abc import Callable
 
 from tests import lib
 
-from . import compare, sick_full_disk, sick_page
-from .nodes import machine
-from .sick_systems import CLIENTS, RATE, TIMEOUT, Etcd, Lethe, Load, WiredLethe
+from . import sick_full_disk, sick_tables
+from .report import print_setup, step, version_of
+from .sick_systems import CLIENTS, TIMEOUT, Etcd, Lethe, Load, WiredLethe
 
 SICK = 1  # the id of the node with the fault
 SECONDS_BEFORE = 5  # of load before the fault
@@ -142,7 +141,7 @@ def links_of_sick(ids):
 @dataclasses.dataclass
 class Case:
     title: str
-    target: str | None  # see sick_page.verdict
+    target: str | None  # see sick_tables.verdict
     fault: Callable
     links: Callable = lambda _ids: []  # from the ids of the nodes to the links that the fault changes
     has_etcd: bool = True
@@ -225,22 +224,13 @@ def p90_ms(times):
 
 
 def request_figures(results, begin, counted_from):
-    seconds = collections.defaultdict(list)
-    for planned, took in sorted(results, key=lambda result: result[0]):
-        seconds[math.floor(planned - begin + 0.5 / RATE)].append(took)
     counted = [took for planned, took in results if planned >= begin + counted_from]
-    return {
-        "requests": len(counted),
-        "failed": counted.count(None),
-        "p90_ms": p90_ms(counted),
-        "p90_ms_by_second": " ".join(str(p90_ms(times)) for times in seconds.values()),
-        "failed_by_second": " ".join(str(times.count(None)) for times in seconds.values()),
-    }
+    return {"requests": len(counted), "failed": counted.count(None), "p90_ms": p90_ms(counted)}
 
 
 def measure(name, build, count, options):
     case, is_over = CASES[name], threading.Event()
-    seconds, probes_nodes = options.seconds or case.seconds, case.target in sick_page.HARMLESS
+    seconds, probes_nodes = options.seconds or case.seconds, case.target in sick_tables.HARMLESS
     with (Etcd if build == "etcd" else case.system)(count, case.links(range(1, count + 1))) as system:
         if options.logs:
             system.callback(system.save_logs, os.path.join(options.logs, f"{name}-{build}-{count}"))
@@ -289,7 +279,7 @@ def measure_all(runs, jobs, options):
                 print(f"BROKEN {run}: {error!r}", *getattr(error, "__notes__", ()), sep="\n", flush=True)
                 continue
             run.update(future.result())
-            print(sick_page.progress_line(run), flush=True)
+            step(sick_tables.progress_line(run))
             yield run
 
 
@@ -307,7 +297,6 @@ def parse_options():
     parser.add_argument("--seconds", type=int, help=f"length of a fault (default: {SECONDS}, or {HOT_SECONDS})")
     parser.add_argument("--rounds", type=int, default=sick_full_disk.ROUNDS, help="of a full disk; 0: leave it out")
     parser.add_argument("--logs", help="keep the logs of the nodes and of the proxy in this folder")
-    parser.add_argument("--output", help="the page to write")
     options = parser.parse_args()
     for word in options.cases:
         if not any(name.startswith(word) for name in titles):
@@ -326,17 +315,7 @@ def run_cases(names, options):
     runs = list(measure_all([run for run in planned if not CASES[run[0]].is_heavy], options.jobs, options))
     runs += measure_all([run for run in planned if CASES[run[0]].is_heavy], 1, options)
 
-    programs = [lib.LETHED, *{"etcd"}.intersection(options.only)]
     report = {
-        "machine": machine(),
-        "command": "python3 -m tests.bench.sick" + " --against LETHED" * bool(options.against),
-        "versions": ", ".join(compare.version_of([program, "--version"]) for program in programs),
-        "is_in_memory": tempfile.gettempdir() == "/dev/shm",
-        "rate": RATE,
-        "timeout_s": TIMEOUT,
-        "seconds_before": SECONDS_BEFORE,
-        "seconds": options.seconds or SECONDS,
-        "hot_seconds": options.seconds or HOT_SECONDS,
         "settled_s": round(SETTLED_PART * (options.seconds or SECONDS)),
         "cases": [
             {"name": name, **{key: getattr(case, key) for key in ("title", "target", "moves_allowed", "own_ms")}}
@@ -345,22 +324,18 @@ def run_cases(names, options):
         ],
         "runs": sorted(runs, key=lambda run: (run["case"], run["build"], run["nodes"])),
     }
-    print("", *sick_page.target_lines(report), sep="\n")
-    if len(runs) < len(planned) or any(sick_page.is_too_busy(report, run) for run in runs):
+    print("", *sick_tables.target_lines(report), sep="\n", file=sys.stderr)
+    sick_tables.print_tables(report)
+    if len(runs) < len(planned) or any(sick_tables.is_too_busy(report, run) for run in runs):
         return 1
-    is_whole = (options.cases, options.nodes, options.seconds) == ([], [3, 5], None) and len(options.only) == 2
-    if options.output or is_whole:
-        compare.save(options.output or compare.PAGE, {"sick": report})
-    return int(any(sick_page.verdict(report, run)[1] is False for run in runs))
+    return int(any(sick_tables.verdict(report, run)[1] is False for run in runs))
 
 
 def run_full_disk(options):
-    """Returns the exit code. This case has its own part of the page, so it also writes that when it runs alone."""
+    """Returns the exit code."""
     result = sick_full_disk.measure(options.rounds)
     is_reached = sick_full_disk.is_reached(result)
-    print("", sick_full_disk.table(result), "reached" if is_reached else "MISSED", sep="\n")
-    if options.output or options.rounds == sick_full_disk.ROUNDS:
-        compare.save(options.output or compare.PAGE, {"full_disk": {"table": sick_full_disk.table(result)}})
+    print("", sick_full_disk.table(result), "", "reached" if is_reached else "MISSED", sep="\n")
     return int(not is_reached)
 
 
@@ -370,6 +345,7 @@ def main():
     options = parse_options()
     prefixes = tuple(options.cases or [""])
     names = [name for name in CASES if name.startswith(prefixes)]
+    print_setup(*map(version_of, {"etcd"}.intersection(options.only)))
     code = run_cases(names, options) if names else 0
     if FULL_DISK.startswith(prefixes) and options.rounds > 0:
         code |= run_full_disk(options)

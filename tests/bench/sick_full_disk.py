@@ -10,7 +10,6 @@ import collections
 import concurrent.futures
 import contextlib
 import glob
-import json
 import os
 import shutil
 import subprocess
@@ -24,6 +23,8 @@ import zlib
 from tests.lib.checks import NO_REPLY, PATIENCE, Failure, wait_until
 from tests.lib.cluster import Cluster
 from tests.lib.faults import PowerDisk
+
+from .report import show
 
 ROUNDS = 4
 NODES = 3
@@ -253,7 +254,7 @@ def measure(rounds):
         for _ in range(rounds):
             run_round(SITUATIONS[name], counts)
         ret[name] = dict(counts)
-        print(name, json.dumps(ret[name]), flush=True)
+        show(name, ret[name])
     return ret
 
 

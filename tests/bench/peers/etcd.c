@@ -43,7 +43,6 @@ static void begin(struct peer *peer, struct evbuffer *out)
     char first[17], after[17];
     uint64_t key = next_key(peer);
     key_base64(key, first);
-    key_base64(key + bench->page, after);
     size_t most = strlen(bench->payload_base64) + 256;
     char *body = malloc(most);
     if (body == NULL)
@@ -52,17 +51,15 @@ static void begin(struct peer *peer, struct evbuffer *out)
     const char *path = "/v3/kv/range";
     const char *how = bench->serializable ? "true" : "false";
     switch (bench->op) {
+    case OP_PAGE:
     case OP_RECENT:
-        fail("etcd: op=recent is not supported");
+        fail("etcd: pages are not supported");
     case OP_PUT:
         path = "/v3/kv/put";
         len = snprintf(body, most, "{\"key\":\"%s\",\"value\":\"%s\"}", first, bench->payload_base64);
         break;
     case OP_POINT:
         len = snprintf(body, most, "{\"key\":\"%s\",\"serializable\":%s}", first, how);
-        break;
-    case OP_PAGE:
-        len = snprintf(body, most, "{\"key\":\"%s\",\"range_end\":\"%s\",\"serializable\":%s}", first, after, how);
         break;
     case OP_DELETE:
         path = "/v3/kv/deleterange";

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Redis streams: XADD for writes, XRANGE for pages. By default each XADD is followed by WAIT 2
+/* Redis streams: XADD for writes, XRANGE for reads. By default each XADD is followed by WAIT 2
  * on the same connection, and both count as one operation. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +16,7 @@ static bool greet(struct peer *peer, struct evbuffer *in)
 static void begin(struct peer *peer, struct evbuffer *out)
 {
     struct bench *bench = peer->bench;
-    char stream[24], id[40], count[24];
+    char stream[24], id[40];
     snprintf(stream, sizeof(stream), "s%llu", (unsigned long long)(bench->begun % 64));
     if (bench->op == OP_PUT) {
         evbuffer_add_printf(out, "*5\r\n$4\r\nXADD\r\n$%zu\r\n%s\r\n$1\r\n*\r\n$1\r\np\r\n$%zu\r\n%s\r\n",
@@ -25,16 +25,13 @@ static void begin(struct peer *peer, struct evbuffer *out)
             evbuffer_add_printf(out, "*3\r\n$4\r\nWAIT\r\n$1\r\n2\r\n$5\r\n10000\r\n");
         return;
     }
-    if (bench->op == OP_DELETE)
-        fail("redis: ranges cannot be deleted");
-    /* Ids are times in ms. A page begins at a random time since the stream was created. */
+    if (bench->op != OP_POINT)
+        fail("redis: only op=put and op=point are supported");
+    /* Ids are times in ms. A read begins at a random time since the stream was created. */
     snprintf(id, sizeof(id), "%llu-0",
              (unsigned long long)(bench->first_key == 0 ? 0 : next_random(bench) % bench->first_key));
-    snprintf(count, sizeof(count), "%u", bench->op == OP_PAGE ? bench->page : 1);
-    evbuffer_add_printf(out,
-                        "*6\r\n$6\r\nXRANGE\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n$1\r\n+\r\n$5\r\nCOUNT\r\n"
-                        "$%zu\r\n%s\r\n",
-                        strlen(stream), stream, strlen(id), id, strlen(count), count);
+    evbuffer_add_printf(out, "*6\r\n$6\r\nXRANGE\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n$1\r\n+\r\n$5\r\nCOUNT\r\n$1\r\n1\r\n",
+                        strlen(stream), stream, strlen(id), id);
 }
 
 /* Length of the complete RESP value at `at`, or 0 if it is incomplete. */
