@@ -3,7 +3,6 @@
 #include "load/bench.h"
 
 #include "base/alloc.h"
-#include "load/greedy.h"
 #include "load/load.h"
 #include "load/report.h"
 #include "load/tls.h"
@@ -46,10 +45,6 @@ static int write_out(struct buf *text)
 /* With local reads, the pause after the preload, in which all replicas can apply its messages. */
 enum { PRELOAD_SETTLE_US = 500000 };
 
-/* Pause before each run without greedy clients (greedy.h), so that the servers can finish the work that those
- * clients have caused. */
-enum { GREEDY_SETTLE_US = 8000000 };
-
 /* What preload, load and verification share. */
 struct bench {
     struct bench_options options;
@@ -59,7 +54,6 @@ struct bench {
     uint64_t *next_numbers;          /* owned; the next message number of each client */
     struct load_counts *counts;      /* owned */
     double seconds;
-    uint64_t greedy_ended; /* requests of greedy clients that ended */
 };
 
 static enum err check_reachable(struct bench *bench, struct why *why)
@@ -95,20 +89,12 @@ static enum err prepare(struct bench *bench, struct why *why)
     return journal_create(options->journal, head, &bench->journal, why);
 }
 
-/* The parts of a benchmark. PART_GREEDY + k is the load together with greedy clients of kind k (enum greedy_kind). */
-enum part { PART_PRELOAD, PART_LOAD, PART_GREEDY };
-
-static enum err run_part(struct bench *bench, unsigned part, struct why *why)
+static enum err run_part(struct bench *bench, bool is_preload, struct why *why)
 {
     struct load load;
-    struct greedy *greedy = NULL;
-    bool is_preload = part == PART_PRELOAD;
     enum err err = load_init(&load, &bench->options, &bench->head, bench->journal, bench->last_seqs, is_preload, why);
-    if (err == OK && part >= PART_GREEDY)
-        err = greedy_start(&load, (enum greedy_kind)(part - PART_GREEDY), &greedy, why);
     if (err == OK)
         err = load_run(&load, bench->next_numbers, &is_interrupted, bench->counts, &bench->seconds, why);
-    bench->greedy_ended = greedy_stop(greedy);
     if (load.tls != NULL && tls_fault(load.tls)[0] != '\0')
         fprintf(stderr, "lethe-bench: %s\n", tls_fault(load.tls));
     uint64_t faults = bench->counts->refused + bench->counts->unknown + bench->counts->failed;
@@ -143,42 +129,6 @@ static int verify_parts(const struct bench_options *options, const char *path, s
     return verify_faults(&local) != 0 ? BENCH_FAILED : code;
 }
 
-/* For each kind of greedy client, runs the load alone and then together with these clients. The speed of the machine
- * can vary meanwhile, so each p99 is compared with the median p99 of all runs without greedy clients. */
-static int run_greedy(struct bench *bench)
-{
-    struct report_greedy rows[GREEDY_KINDS];
-    uint64_t quiet_us[GREEDY_KINDS];
-    struct buf out = BUF_INIT;
-    struct why why = {0};
-    unsigned kind = 0;
-    enum err err = greedy_prepare(&bench->options, &bench->head, &why);
-    for (; err == OK && kind < GREEDY_KINDS && !is_interrupted; kind++) {
-        usleep(GREEDY_SETTLE_US);
-        err = run_part(bench, PART_LOAD, &why);
-        quiet_us[kind] = histogram_percentile(&bench->counts->latency, 99);
-        if (err == OK && quiet_us[kind] == 0)
-            err = why_set(&why, ERR_IO, "no request has succeeded");
-        if (err == OK)
-            err = run_part(bench, PART_GREEDY + kind, &why);
-        if (err != OK || is_interrupted)
-            break;
-        rows[kind] = (struct report_greedy){.text = greedy_text((enum greedy_kind)kind),
-                                            .requests = bench->counts->requests,
-                                            .unsuccessful =
-                                                bench->counts->refused + bench->counts->unknown + bench->counts->failed,
-                                            .ended = bench->greedy_ended,
-                                            .p50_us = histogram_percentile(&bench->counts->latency, 50),
-                                            .p99_us = histogram_percentile(&bench->counts->latency, 99)};
-    }
-    if (kind > 0) {
-        qsort(quiet_us, kind, sizeof(quiet_us[0]), compare_u64s);
-        report_greedy(rows, kind, quiet_us[kind / 2], bench->options.is_json, &out);
-    }
-    int written = write_out(&out);
-    return err == OK ? written : fail(BENCH_FAILED, "%s", why.text);
-}
-
 static int run_load(struct bench *bench)
 {
     const struct bench_options *options = &bench->options;
@@ -190,15 +140,13 @@ static int run_load(struct bench *bench)
         return fail(BENCH_UNREACHABLE, "%s", why.text);
     enum err err = prepare(bench, &why);
     if (err == OK && options->preload != 0 && !bench_is_append(options->workload)) {
-        err = run_part(bench, PART_PRELOAD, &why);
+        err = run_part(bench, /* is_preload */ true, &why);
         bool is_local = options->consistency != NULL && strcmp(options->consistency, "local") == 0;
         if (err == OK && is_local && !is_interrupted)
             usleep(PRELOAD_SETTLE_US);
     }
-    if (err == OK && options->is_greedy)
-        return run_greedy(bench);
     if (err == OK && !is_interrupted)
-        err = run_part(bench, PART_LOAD, &why);
+        err = run_part(bench, /* is_preload */ false, &why);
     if (err != OK)
         return fail(BENCH_FAILED, "%s", why.text);
     report_run(options, bench->counts, bench->seconds, &out);

@@ -167,9 +167,6 @@ enum err bench_mix_parse(const char *text, struct bench_mix *ret_mix, struct why
 
 static enum err set_workload(struct bench_options *options, const char *name, struct why *why)
 {
-    options->is_greedy = strcmp(name, "greedy") == 0;
-    if (options->is_greedy)
-        name = "mixed";
     for (int i = 0; i < BENCH_WORKLOADS; i++) {
         if (strcmp(workload_names[i], name) == 0) {
             options->workload = (enum bench_workload)i;
@@ -204,8 +201,6 @@ static void set_dependent(struct bench_options *options, const struct raw_flags 
         options->delete_size = is_delete ? 10000 : 100;
     if (!raw->has_preload && !is_chat && !bench_is_append(options->workload))
         options->preload = is_delete ? 10 * options->delete_size : 1000;
-    if (options->is_greedy && options->rate == 0)
-        options->rate = 200;
     if (options->threads > options->clients)
         options->threads = options->clients;
     /* a thread whose part of the rate is 0 would send at full speed */
@@ -245,9 +240,6 @@ static enum err check(const struct bench_options *options, const struct raw_flag
     if (options->prefix != NULL && (strpbrk(options->prefix, " \t\r\n\"\\") != NULL || options->prefix[0] == '\0' ||
                                     strlen(options->prefix) > 100))
         return why_set(why, ERR_BAD_PARAMETER, "--prefix must have 1 to 100 bytes, without spaces and quotes");
-    for (size_t i = 0; options->is_greedy && i < options->targets.count; i++)
-        if (strncmp(options->targets.items[i], "https:", 6) == 0)
-            return why_set(why, ERR_BAD_PARAMETER, "the workload greedy needs targets without TLS");
     if (options->patience_ms != 0 && options->rate == 0)
         return why_set(why, ERR_BAD_PARAMETER, "--patience needs --rate");
     if (options->rate != 0 && options->count == 0 && options->duration_ms == 0)
@@ -334,9 +326,6 @@ void bench_options_help(struct buf *out)
                       "  mixed    store, read and delete, in the proportions of --mix\n"
                       "  chat     a chat with many rooms, few of them busy: sentences with a client_msg_no, singly or\n"
                       "           in batches over all rooms, and the reads and deletes of --mix\n"
-                      "  greedy   mixed at a fixed rate (default: 200/s), alone and together with clients that "
-                      "use as\n"
-                      "           much as they can: idle connections, slow readers, wide deletes, ...\n"
                       "\n"
                       "flags:\n");
     flags_help(rows, ARRAY_LEN(rows), out);

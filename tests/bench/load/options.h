@@ -53,7 +53,6 @@ struct bench_options {
     /* chat: the timestamp of message 0; each further message is 1 ms later. 0: the time of arrival */
     uint64_t first_timestamp_ms;
     bool is_uniform; /* chat: all rooms get the same number of messages */
-    bool is_greedy;  /* run greedy clients beside the load */
 };
 
 enum bench_command { BENCH_RUN, BENCH_VERIFY, BENCH_HELP, BENCH_VERSION };

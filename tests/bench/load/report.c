@@ -125,30 +125,3 @@ void report_verify(const char *label, const struct verify_result *result, struct
                ", never sent %" PRIu64 "\n",
                result->refused_stored, result->disordered, result->unexplained_holes, result->unrecorded);
 }
-
-static void write_greedy(const struct report_greedy *row, double quiet_ms, bool is_json, struct buf *out)
-{
-    double p50_ms = (double)row->p50_us / 1000, p99_ms = (double)row->p99_us / 1000;
-    if (is_json)
-        write_line_take(JTREE_OBJECT({"greedy", jtree_text(row->text)}, {"requests", jtree_u64(row->requests)},
-                                     {"p50_ms", jtree_real(p50_ms, 3)}, {"p99_ms", jtree_real(p99_ms, 3)},
-                                     {"times", jtree_real(p99_ms / quiet_ms, 2)},
-                                     {"unsuccessful", jtree_u64(row->unsuccessful)},
-                                     {"greedy_ended", jtree_u64(row->ended)}),
-                        out);
-    else
-        buf_printf(out, "%-38s %9" PRIu64 " %8.2f %8.2f %8.1f %9" PRIu64 " %9" PRIu64 "\n", row->text, row->requests,
-                   p50_ms, p99_ms, p99_ms / quiet_ms, row->unsuccessful, row->ended);
-}
-
-void report_greedy(const struct report_greedy *rows, size_t count, uint64_t quiet_us, bool is_json, struct buf *out)
-{
-    double quiet_ms = (double)quiet_us / 1000;
-    if (is_json)
-        write_line_take(JTREE_OBJECT({"greedy", jtree_text("none")}, {"p99_ms", jtree_real(quiet_ms, 3)}), out);
-    else
-        buf_printf(out, "p99 without greedy clients: %.2f ms\n%-38s %9s %8s %8s %8s %9s %9s\n", quiet_ms,
-                   "greedy clients", "requests", "p50 ms", "p99 ms", "times", "not good", "ended");
-    for (size_t i = 0; i < count; i++)
-        write_greedy(&rows[i], quiet_ms, is_json, out);
-}

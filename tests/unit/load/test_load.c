@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The load with a scripted server: the journal contains every message once, with the right outcome, also
  * if the server refuses requests or closes connections. */
-#include "load/greedy.h"
+#include "load/load.h"
 #include "load/reply.h"
 #include "suites.h"
 #include "sys/clock.h"
@@ -234,32 +234,9 @@ START_TEST(test_fixed_rate_keeps_its_schedule)
 }
 END_TEST
 
-START_TEST(test_greedy_clients_ask_again_and_again)
-{
-    struct script *script = calloc(1, sizeof(*script));
-    struct unit_server *server = unit_server_start(answer, script);
-    struct journal_head head = {.prefix = "p-", .channels = 1, .channel_type = 2};
-    struct bench_options options = {.clients = 1};
-    struct load load;
-    struct greedy *greedy = NULL;
-    script->hang_up_every = 1;
-    ck_assert_int_eq(flag_list_add(&options.targets, unit_server_url(server), NULL), OK);
-    ck_assert_int_eq(load_init(&load, &options, &head, NULL, NULL, false, NULL), OK);
-    ck_assert_int_eq(greedy_start(&load, GREEDY_SEQS, &greedy, NULL), OK);
-    for (int i = 0; i < 2000 && unit_server_requests(server) < 50; i++)
-        usleep(10000);
-    ck_assert_uint_ge(greedy_stop(greedy), 34); /* 16 may be open */
-    load_done(&load);
-    unit_server_stop(server);
-    flag_list_done(&options.targets);
-    free(script);
-}
-END_TEST
-
 Suite *suite_load(void)
 {
     return UNIT_SUITE("load", 30, test_counted_run, test_batches_with_refusals,
                       test_refused_clients_respect_retry_after, test_patience_bounds_the_wait,
-                      test_server_that_hangs_up, test_fixed_rate_keeps_its_schedule,
-                      test_greedy_clients_ask_again_and_again);
+                      test_server_that_hangs_up, test_fixed_rate_keeps_its_schedule);
 }

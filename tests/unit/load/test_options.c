@@ -41,8 +41,6 @@ START_TEST(test_values)
     ck_assert_int_eq(parse(&options, WORDS("batch", "-c", "16", "--threads", "8", "--rate", "3"), &command, NULL), OK);
     ck_assert_uint_eq(options.threads, 3);
     bench_options_done(&options);
-    ck_assert_int_eq(parse(&options, WORDS("greedy", "-t", "https://a:1"), &command, NULL), ERR_BAD_PARAMETER);
-    bench_options_done(&options);
 }
 END_TEST
 
@@ -56,9 +54,6 @@ START_TEST(test_reads_and_deletes_preload)
     bench_options_done(&options);
     ck_assert_int_eq(parse(&options, WORDS("page", "--preload", "0"), &command, NULL), OK);
     ck_assert_uint_eq(options.preload, 0);
-    bench_options_done(&options);
-    ck_assert_int_eq(parse(&options, WORDS("greedy"), &command, NULL), OK);
-    ck_assert(options.is_greedy && options.workload == BENCH_MIXED && options.rate > 0);
     bench_options_done(&options);
 }
 END_TEST
