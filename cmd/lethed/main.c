@@ -34,8 +34,7 @@ enum {
 };
 
 /* The options of the allocator jemalloc, which reads this variable. Freed memory is kept for up to a minute, so that
- * RocksDB's next memtable reuses the pages of the last one: page faults are expensive in virtual machines
- * (docs/performance.md). */
+ * RocksDB's next memtable reuses the pages of the last one: page faults are expensive in virtual machines. */
 extern const char *malloc_conf;
 const char *malloc_conf = "narenas:4,dirty_decay_ms:60000";
 extern int mallctl(const char *name, void *old, size_t *old_len, void *value, size_t len) __attribute__((weak));

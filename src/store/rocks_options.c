@@ -89,7 +89,7 @@ enum { BLOOM_BITS = 16, BLOCK_BYTES = 8192 };
 
 /* LEVEL0_FILES: number of flushed memtables that are merged into the next level together. Every slot writes to all
  * families, so each merge reads and writes nearly the whole next level. With RocksDB's default of 4 this used more CPU
- * time than the commands (docs/performance.md). But each file in level 0 slows reads.
+ * time than the commands. But each file in level 0 slows reads.
  *
  * LEVEL0_EXTRA_FILES_TO_SLOW, LEVEL0_EXTRA_FILES_TO_STOP: number of additional files at which writes are slowed and
  * stopped. */

@@ -3,7 +3,7 @@
  * part of a batch is reported to the loop.
  *
  * Normally the disk thread runs a batch while the loop prepares the next batch. On a machine with few processors the
- * loop runs short batches itself, which is faster because no thread has to be woken (docs/performance.md). The option
+ * loop runs short batches itself, which is faster because no thread has to be woken. The option
  * storage.disk_batches overrides this choice.
  *
  * The loop cannot answer other nodes during a sync. So after slow batches, the disk thread runs all batches for a
