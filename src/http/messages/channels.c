@@ -256,6 +256,10 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
         ret->channels.after = state->last_read.key.channel;
     else if (!state->is_by_time)
         ret->channels.after = state->previous_page_last.channel;
+
+    /* The bound can move while the query waits for its turn, so only the slot that is being visited gets it. */
+    if (!state->is_by_time && slot == scan->slot)
+        ret->channels.before = state->bound.key.channel;
 }
 
 /* Adds the channels of one answer to the candidates, if they can be on the page. Counts the channels that
