@@ -29,11 +29,11 @@ from .nodes import (
     evict_from_cache,
     latency,
     load_into_cache,
-    machine,
     peak_resident_mib,
     sentences,
     wait_quiet,
 )
+from .report import print_row, print_setup, print_table, show, step, version_of
 
 FILES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "postgresql")
 MEMORY = "1GiB"  # as in postgresql.conf
@@ -348,7 +348,7 @@ class Game:
         for stored in range(0, count, STEP):
             requests = min(STEP, count - stored) // BATCH
             seconds += self.system.run(Load("send", min(4, requests), requests, stored, BATCH, long_rooms))["seconds"]
-            print(f"{time.strftime('%X')} {self.system.name}: {stored + requests * BATCH:,} messages", flush=True)
+            step(f"{self.system.name}: {stored + requests * BATCH:,} messages")
         self.system.end_fill()
         return seconds
 
@@ -477,7 +477,7 @@ def play_in_turn(systems, size, rounds):
     figures = {system.name: collections.defaultdict(list) for system in systems}
     for results in zip(*(Game(system, size, rounds).play() for system in systems)):
         for system, (kind, row) in zip(systems, results):
-            print(f"{time.strftime('%X')} {system.name}, {kind}: {json.dumps(row)}", flush=True)
+            show(f"{system.name}, {kind}", row)
             figures[system.name][kind].append(row)
     for own in figures.values():
         own["chat"] = whole_chat(own)
@@ -502,7 +502,7 @@ def with_spread(values):
     return middle + f" ({lowest} to {highest})" * (lowest != highest)
 
 
-def print_table(figures):
+def print_figures(figures):
     """Prints the medians of Lethe, and of each other system with the ratio of Lethe to it."""
     cold = {kind: f"{title}, cold" for kind, title in COLD_KINDS.items()}
     rows = [(kind, "cpu_us", 1, f"{title}, CPU µs") for kind, title in (WHOLE_KINDS | KINDS | cold).items()]
@@ -516,15 +516,14 @@ def print_table(figures):
         ("cleanup", "peak_mib", 1, f"peak memory of a node with {MEMORY} of caches, MiB"),
     ]
     others = [name for name in figures if name != "lethe"]
-    print("| | lethe |" + "".join(f" {name} | ratio |" for name in others))
-    print("|---|--:|" + "--:|--:|" * len(others))
+    print_table(["", "lethe", *(heading for name in others for heading in (name, "ratio"))])
     for kind, key, unit, title in rows:
         values = {name: [row[key] / unit for row in own[kind] if row[key] is not None] for name, own in figures.items()}
         cells = [title, with_spread(values["lethe"])]
         for name in others:
             ratio = values[name] and f"{statistics.median(values['lethe']) / statistics.median(values[name]):.2f}"
             cells += [with_spread(values[name]), ratio or "–"]
-        print(f"| {' | '.join(cells)} |")
+        print_row(cells)
 
 
 def main():
@@ -535,16 +534,15 @@ def main():
     parser.add_argument("--against", action="append", default=[], help="the path of another lethed, which plays too")
     options = parser.parse_args()
     systems = [Lethe(), *(Lethe(name=path, program=path) for path in options.against)]
-    programs = [lib.LETHED, *options.against]
+    programs = [*options.against]
     if not options.only:
         if postgresql_folder() is None:
             raise SystemExit("bench-chat: PostgreSQL is missing; run scripts/install-deps bench")
         systems.append(Postgresql())
         programs.append(os.path.join(postgresql_folder(), "postgres"))
 
-    figures = measure(systems, round(options.millions * 1e6), options.rounds)
-    print(machine(), *(lib.run([program, "--version"], 60)[1].strip() for program in programs), "", sep="\n")
-    print_table(figures)
+    print_setup(*map(version_of, programs))
+    print_figures(measure(systems, round(options.millions * 1e6), options.rounds))
 
 
 if __name__ == "__main__":

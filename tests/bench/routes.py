@@ -21,7 +21,8 @@ from collections.abc import Callable, Iterator
 
 from tests import lib
 
-from .nodes import Nodes, machine, own_cpu_s
+from .nodes import Nodes, own_cpu_s
+from .report import print_row, print_setup, print_table
 
 ROOMS, LONG, WIDE = 2000, 20000, 1000  # rooms that are read; messages of the long room; items of a large request
 Request = tuple[str, str, object]  # method, path, body
@@ -153,8 +154,8 @@ def measure_tool(cluster: Nodes, folder: str, words: list[str]) -> float:
 
 
 def show(title: str, items: int, costs: list[float]) -> None:
-    against = f"{1e6 * costs[1]:>14,.0f}{costs[0] / costs[1]:>8.2f}" if len(costs) > 1 else ""
-    print(f"{title:36}{1e6 * costs[0]:>14,.0f}{1e6 * costs[0] / items:>10,.2f}{against}", flush=True)
+    against = [f"{1e6 * costs[1]:,.0f}", f"{costs[0] / costs[1]:.2f}"] if len(costs) > 1 else []
+    print_row([title, f"{1e6 * costs[0]:,.0f}", f"{1e6 * costs[0] / items:,.2f}", *against])
 
 
 def main() -> int:
@@ -169,8 +170,8 @@ def main() -> int:
     def is_wanted(title: str) -> bool:
         return any(word in title for word in options.only.split(","))
 
-    print(machine())
-    print(f"{'CPU µs':36}{'request':>14}{'item':>10}" + f"{'other build':>14}{'ratio':>8}" * bool(options.against))
+    print_setup()
+    print_table(["CPU µs", "request", "item", *["other build", "ratio"] * bool(options.against)])
     with contextlib.ExitStack() as stack:
         clusters = [stack.enter_context(Nodes(program=os.path.join(folder, "lethed"))) for folder in folders]
         for cluster in clusters:
