@@ -308,7 +308,7 @@ enum {
     HOT_MS = 12000,
     HOT_WITH_LAG_MS = 16000, /* the reports over the late link need some seconds to expire */
     CLIENTS = 4,
-    UPLINK_MBIT = 50,    /* the slowest link for which docs/limits.md promises this with any traffic */
+    UPLINK_MBIT = 50,    /* the slowest link for which src/node/README.md promises this with any traffic */
     LAG_GROWS_MS = 2000, /* see delay_one_follower */
     CPU_US_PER_BYTE = 2,
     QUOTA_US_PER_MS = 200,

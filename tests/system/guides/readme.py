@@ -27,7 +27,7 @@ RUN_ELSEWHERE = {
     DOCKER_SERVER: ("tests/system/docker/demo.py", r"DOCKER_SERVER\.replace"),
     "make test": (".ci/run", r'"make test" '),
 }
-NOT_COMMANDS = {"#>", "VACUUM FULL", "sync_interval: always"}
+NOT_COMMANDS = {"#>"}
 START_SECONDS = 180  # the command may install a package first
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Large chats move to three nodes beside traffic, and the mover is killed. The tests print the guide's figures."""
+"""Large chats move to three nodes beside traffic, and the mover is killed. The tests print their costs."""
 import concurrent.futures
 import contextlib
 import os

@@ -128,7 +128,7 @@ def sweep_files(
     Run it every day. docs/guides/files.md has the rules.
 
     prefix: reads only these channels, and sweeps only their objects. A limited token needs it.
-    grace: in seconds, twice the time for which you keep backups. With 0, an orphan goes at once.
+    grace: in seconds, at least the time for which you keep backups. With 0, an orphan goes at once.
 
     Raises Invalid, and removes nothing, with the code "wrong_cluster" unless the store belongs to this cluster,
     "bad_ledger" if the ledger is damaged, and "no_recent_backup" if orphans wait for full backups that have stopped.
