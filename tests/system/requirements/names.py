@@ -47,7 +47,9 @@ def test_top_level():
 
 
 def test_libraries():
-    require(LIBRARIES, run(["ldd", LETHED])[1], "libraries")
+    """A release contains its RocksDB. test_column_family shows that it writes the store."""
+    is_contained = re.search(r"RocksDB [\d.]+, release build", run([LETHED, "--version"])[1])
+    require(LIBRARIES, run(["ldd", LETHED])[1] + ("librocksdb" if is_contained else ""), "libraries")
 
 
 def test_metrics(node):
@@ -90,7 +92,8 @@ def test_routes_of_wukongim(node):
 
 def ldb(node, *words):
     """Runs RocksDB's own tool on the data of a stopped node, and returns its output."""
-    return run(["ldb", f"--db={node.data_dir}/db", *words])[1]
+    options = ["--try_load_options=false"] * (words != ("list_column_families",))  # they can be of a newer RocksDB
+    return run(["ldb", f"--db={node.data_dir}/db", *options, *words])[1]
 
 
 def scan(node, family):
