@@ -499,8 +499,8 @@ def test_small_channels_are_exported_in_groups(_daemon):
         ]
         for first in range(0, len(messages), 900):
             source.ask("POST", "/v1/messages:batch", {"messages": messages[first:][:900]}, expect=200)
-        for room, seqs in enumerate(([1], [2], [3], [1, 2], [1, 3], [2, 3], [1, 2, 3]), 1):
-            source.ask("POST", f"/v1/channels/2/small%20%22{room}%22/deletes", {"seqs": seqs}, expect=200)
+        for room, deleted in enumerate(([1], [2], [3], [1, 2], [1, 3], [2, 3], [1, 2, 3]), 1):
+            source.ask("POST", f"/v1/channels/2/small%20%22{room}%22/deletes", {"seqs": deleted}, expect=200)
         source.ask("PUT", "/v1/channels/2/small%20%229%22/messages/2", {"payload": {"a": 1}, "expected_version": 1})
 
         def requests():
