@@ -82,7 +82,8 @@ func (c *Client) DeleteBefore(
 	return c.delete(ctx, channel, selection{Before: end}, options)
 }
 
-// DeleteSince deletes the messages from a time up to now. Later ones stay, also if the request has to be repeated.
+// DeleteSince deletes the messages from a time up to now.
+// It can take along what arrives during the call, but a retry deletes nothing newer.
 func (c *Client) DeleteSince(
 	ctx context.Context, channel string, since time.Time, options *DeleteOptions,
 ) (Deleted, error) {
@@ -105,7 +106,8 @@ func (c *Client) DeleteBetween(
 	return c.delete(ctx, channel, selection{Since: start, Before: end}, options)
 }
 
-// Clear deletes the messages that the channel has now. Later ones stay, also if the request has to be repeated.
+// Clear deletes the messages that the channel has now.
+// It can take along what arrives during the call, but a retry deletes nothing newer.
 func (c *Client) Clear(ctx context.Context, channel string, options *DeleteOptions) (Deleted, error) {
 	return c.delete(ctx, channel, selection{Keep: new(int64)}, options)
 }

@@ -470,7 +470,7 @@ class AsyncClient:
     ) -> Deleted:
         """Deletes the messages from a time on, up to now or to just `before` another. The options are as in delete.
 
-        Later messages stay, also if the request has to be repeated.
+        It can take along what arrives during the call, but a retry deletes nothing newer.
         """
         options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
         return await writes.delete(self._net, channel, time_members(since, before), options, if_match)
@@ -488,7 +488,7 @@ class AsyncClient:
     ) -> Deleted:
         """Deletes the messages that the channel has now, except the newest `keep`. The options are as in delete.
 
-        Later messages stay, also if the request has to be repeated.
+        It can take along what arrives during the call, but a retry deletes nothing newer.
         """
         options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
         return await writes.delete(self._net, channel, {"keep": whole("keep", keep)}, options, if_match)

@@ -362,13 +362,13 @@ export class Client {
     return writes.deleteIn(this.net(), channel, timeMembers({ before }), options);
   }
 
-  /** Deletes the messages from a time on. Later messages stay, also if the request has to be repeated. */
+  /** Deletes the messages from a time on. It can take along what arrives meanwhile, but not in a retry. */
   async deleteSince(channel: string, since: Time, options: SinceOptions = {}): Promise<Deleted> {
     only(options, [...DELETE, "before"]);
     return writes.deleteIn(this.net(), channel, timeMembers({ ...options, since }), options);
   }
 
-  /** Deletes the messages that the channel has now. Later messages stay, also if the request has to be repeated. */
+  /** Deletes the messages that the channel has now. It can take along what arrives meanwhile, but not in a retry. */
   async clear(channel: string, options: ClearOptions = {}): Promise<Deleted> {
     only(options, [...DELETE, "keep"]);
     const keep = "keep" in options ? whole("keep", options.keep!) : 0;
