@@ -284,6 +284,14 @@ def test_only_the_node_itself_says_that_it_can_stop():
     check(code == 0 and err == "ran 127.0.0.1:2\n", f"{code} {err}")
 
 
+def test_a_long_wait_is_explained():
+    """once, and before it ends"""
+    refusal = 412, {"code": "not_ready", "detail": "the only replica"}, {"Lethe-Node": "1"}
+    with Scripted(nodes_at("127.0.0.1:1"), *[refusal] * 8, said_by(1), said_by(1)) as node:
+        code, out, err = ops("rolling-restart", "--command", "true", server=node.name)
+    check(code == 0 and out.count("waiting until it is safe to stop: 412 not_ready") == 1, f"{code} {out} {err}")
+
+
 def test_rolling_restart_takes_names():
     """a name means the node that stays, and the command gets it; an unknown one stops the script before any restart"""
     nodes = [
