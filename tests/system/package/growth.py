@@ -9,7 +9,7 @@ import json
 import sys
 
 from tests.lib import check, equal, retry
-from tests.lib.guides import YOURS, commands_of
+from tests.lib.guides import YOURS, commands_of, cron_command
 from tests.system.docker.engine import run_in_turn
 
 from .guides import (
@@ -42,7 +42,7 @@ CLONE = f"~{YOU}/lethe"
 
 def erase(site, person):
     """Returns the output, whatever the verdict is."""
-    return site.as_you(
+    return site.beside_cron(
         f"for room in $(seq 20); do lethectl send 2/room-$room secret --from-uid {person}; done; "
         f"lethectl erase {person} --file {person}.json --keys keys.txt --yes || test -e {person}.json"
     )
@@ -85,6 +85,7 @@ def install_one_node(site):
         "lethectl consumer set index --channel-type 5; "
         f"mkdir backups; echo export BACKUP_PLACE=$PWD/backups >>lethe.env; . ./lethe.env; {FULL}"
     )
+    site.crontab = cron_command("back-up.md")
     erase(site, "before")
     check_valid(site, "before", "keys.txt")
 
@@ -132,7 +133,7 @@ def serves_without_the_first_node(site):
 def install_a_node_of_the_readme(site):
     """on new machines: a node that ran without any configuration gets an installation, and keeps its data"""
     site.down()
-    site.nodes, site.messages = [], ["first"]
+    site.nodes, site.messages, site.crontab = [], ["first"], None
     site.start(YOURS, "db1")
     site.type_in("db1", "root", commands_of("install.md")[0])
     text = site.type_in(

@@ -11,9 +11,9 @@ import sys
 
 from tests.lib import check, equal, retry
 from tests.lib.guides import YOURS, backup_command, cron_command
-from tests.system.docker.engine import docker, run_in_turn
+from tests.system.docker.engine import run_in_turn
 
-from .machines import YOU, Machines
+from .machines import Machines
 from .run import read_options
 
 PATIENCE = 120
@@ -61,16 +61,18 @@ def check_messages(site, nodes=None):
         retry(lambda: has_them(node), PATIENCE, f"{node} has the messages")
 
 
+def erase(site, person):
+    text = site.beside_cron(f"lethectl erase {person} --file {person}.json --keys keys.txt --yes")
+    check("VALID: 1 message was erased" in text, text)
+
+
 def check_serves(site):
     """The cluster takes messages, and keys.txt has the keys of all its nodes."""
     check_messages(site)
     send(site)
     person = f"person-{site.sent}"
-    text = site.as_you(
-        f"lethectl send 2/room-erased secret --from-uid {person}; "
-        f"lethectl erase {person} --file {person}.json --keys keys.txt --yes"
-    )
-    check("VALID: 1 message was erased" in text, text)
+    site.as_you(f"lethectl send 2/room-erased secret --from-uid {person}")
+    erase(site, person)
     check_messages(site)
 
 
@@ -154,18 +156,9 @@ def back_up(site):
     """the commands and the line for cron write a full and a differential backup"""
     site.follow("back-up.md", without="### S3")
     site.as_you("rm backups/*")
-    for command in (cron_command("back-up.md"), backup_command()):
-        docker(
-            "exec",
-            "-u",
-            YOU,
-            f"{site.project}-{YOURS}",
-            "sh",
-            "-c",
-            'exec env -i HOME="$HOME" PATH=/usr/bin:/bin sh -c "$0"',
-            command,
-            seconds=PATIENCE,
-        )
+    site.crontab = cron_command("back-up.md")
+    site.as_cron(site.crontab)
+    site.as_cron(backup_command())
     site.as_you("lethectl backup verify backups/*.full && lethectl backup verify backups/*.diff")
 
 

@@ -31,13 +31,16 @@ SECONDS = 600
 
 
 class Machines:
-    """Your machine and the nodes. /var/lib/lethe of a node is a volume of its own."""
+    """Your machine and the nodes. /var/lib/lethe of a node is a volume of its own. They begin with the package of the
+    version `first`, by default the current one."""
 
-    def __init__(self, options):
+    def __init__(self, options, first=None):
         need_systemd(options.base)
         self.project, self.nodes = options.project, []
         with open(os.path.join(ROOT, "VERSION"), encoding="utf-8") as file:
             self.version = file.read().strip()
+        self.first = first or self.version
+        self.crontab = None  # the command of the schedule of backups
         self.sent = 0
         self.messages = []  # acknowledged, and not deleted
         with tempfile.TemporaryDirectory() as folder:
@@ -72,7 +75,7 @@ class Machines:
         for host in hosts:
             retry(lambda: self.sh(host, "systemctl is-active ssh"), 120, f"{host} has started")
             self.empty_volume(host)
-            self.put_package(host, self.version)
+            self.put_package(host, self.first)
 
     def down(self):
         for container in docker("ps", "-aq", "--filter", f"label=lethe.project={self.project}").split():
@@ -102,6 +105,19 @@ class Machines:
             seconds=SECONDS,
             may_fail=may_fail,
         )
+
+    def as_cron(self, line):
+        """Runs a command on your machine, with the environment that cron gives it."""
+        script = 'exec env -i HOME="$HOME" PATH=/usr/bin:/bin sh -c "$0"'
+        return docker("exec", "-u", YOU, f"{self.project}-{YOURS}", "sh", "-c", script, line, seconds=SECONDS)
+
+    def beside_cron(self, script):
+        """Like as_you, while the schedule of backups runs every few seconds: certificates wait for it."""
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            yours = pool.submit(self.as_you, script)
+            while self.crontab and concurrent.futures.wait([yours], 3).not_done:
+                self.as_cron(self.crontab)
+        return yours.result()
 
     def put_package(self, host, version):
         self.sh(host, "rm -f /srv/*.deb")
