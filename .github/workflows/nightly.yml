@@ -50,6 +50,8 @@ jobs:
     timeout-minutes: 350
     steps:
       - uses: actions/checkout@v7
+        # Tests of upgrades build the last release.
+        with: { fetch-depth: 0 }
       # Tests of disks and networks need privileges. Tests of packages start containers beside this one, so it has the
       # engine, the network and the paths of the runner.
       - name: Run in Debian 13

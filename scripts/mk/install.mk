@@ -139,11 +139,17 @@ deb-next: deb
 	$(Q)cd $(DEB_TREE) && touch $(NEXT_FILES)
 	$(call build_deb,$(NEXT_VERSION),FEATURE_LEVEL=$(NEXT_FEATURE_LEVEL))
 
+# The package of the last release, for tests. It is kept outside the folder that `make deb` empties.
+RELEASED_DEB := $(BUILD)/deb-$(RELEASED_COMMIT)
+$(RELEASED_DEB)/done:
+	$(Q)rm -rf $(@D) && mkdir -p $(@D) && git archive $(RELEASED_COMMIT) | tar -x -C $(@D)
+	$(Q)env -u MAKEFLAGS -u MAKELEVEL -u ROCKSDB $(MAKE) -C $(@D) BUILD=build WERROR=0 deb && touch $@
+
 deb-check: deb-lint deb-next ## check the Debian package with lintian, and test it and the guides for operators in containers with systemd; skipped without a container engine
-	$(Q)MAKE="$(MAKE)" scripts/run-tests deb-service-check deb-guides-check deb-growth-check
+	$(Q)MAKE="$(MAKE)" scripts/run-tests deb-service-check deb-guides-check deb-growth-check deb-upgrade-check
 
 # The parts of deb-check, with the packages that exist.
-.PHONY: deb-service-check deb-guides-check deb-growth-check
+.PHONY: deb-service-check deb-guides-check deb-growth-check deb-upgrade-check
 deb-service-check:
 	$(Q)$(RUN_SUITE).system.package.run
 
@@ -152,3 +158,7 @@ deb-guides-check:
 
 deb-growth-check:
 	$(Q)$(RUN_SUITE).system.package.growth
+
+deb-upgrade-check: $(RELEASED_DEB)/done
+	$(Q)cp $(RELEASED_DEB)/build/deb/lethe_*.deb $(BUILD)/deb
+	$(Q)RELEASED=$(RELEASED_DEB) $(RUN_SUITE).system.package.upgrade
