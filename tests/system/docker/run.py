@@ -742,7 +742,8 @@ def single_container_erases(one):
     name = f"{one.project}-alone"
     function = re.search(r"ctl\(\) \{ docker run .*\n", readme())[0]
     function = function.replace("container:lethe", f"container:{name}").replace(' lethe "$@"', f' {one.image} "$@"')
-    docker("run", "-d", "--name", name, one.image)
+    options = re.search(r"--stop-timeout \d+ \\\n(.*) lethe\n", readme())[1].split()
+    docker("run", "-d", "--name", name, *options, one.image)
     retry(lambda: docker("exec", name, "lethectl", "health", "--ready") or True, PATIENCE, "it is ready")
     docker("exec", name, "lethectl", "send", "2/room", "secret", "--from-uid", "ann")
     with folder_for_proofs() as (folder, _, as_owner):
