@@ -95,8 +95,10 @@ static bool check_health(struct ctl *ctl, struct buf *summary)
     bool has_unready_server = (is_healthy || health == NULL) && !are_servers_ready(ctl, summary);
     if (!has_unready_server) {
         buf_clear(summary);
+        bool is_refused = http_status == 401 || http_status == 403;
         if (health == NULL)
-            buf_printf(summary, "the state of the cluster is unknown: status %d", http_status);
+            buf_printf(summary, "the state of the cluster is unknown: status %d%s", http_status,
+                       is_refused ? ", because the token is missing, is wrong, or lacks a role." : "");
         else
             client_append_printable(bytes_of_string(jtree_get_text(health, "summary", "")), summary);
     }
