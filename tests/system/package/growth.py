@@ -38,6 +38,10 @@ ALONE = {
 }
 DEFAULT_NAME = {"make-certs certs orders": "make-certs certs lethe"}
 CLONE = f"~{YOU}/lethe"
+# The program of the consumer: it reads its feed, and confirms it.
+CONSUME = f"""cursor=$(lethectl consumer show index -o json | jq -r .cursor) &&
+cursor=$(lethectl changes --channel-type 5 --cursor "$cursor" | sed -n 's/^cursor *//p') &&
+lethectl consumer set index --channel-type 5 --cursor $cursor"""
 
 
 def erase(site, person):
@@ -85,7 +89,7 @@ def install_one_node(site):
         "lethectl consumer set index --channel-type 5; "
         f"mkdir backups; echo export BACKUP_PLACE=$PWD/backups >>lethe.env; . ./lethe.env; {FULL}"
     )
-    site.crontab = cron_command("back-up.md")
+    site.crontab = f"{cron_command('back-up.md')} && {CONSUME}"
     erase(site, "before")
     check_valid(site, "before", "keys.txt")
 
