@@ -328,6 +328,8 @@ static void take_reply(struct connection *connection, const struct reply *reply)
     bool is_refused = reply->status == 503 || reply->status == 429 || reply->status == 507;
     struct load_request *request = &connection->request;
     request->is_in_doubt |= is_unknown && request->is_repeatable;
+    /* A proxy may answer anything for a node that is down. That does not settle an earlier attempt either. */
+    is_refused |= request->is_in_doubt && !is_unknown && reply->status >= 300 && reply->node == 0;
     /* Also retry after a refusal if an earlier attempt may have been applied, because the refusal does not settle
      * that. The preload retries every refusal. */
     bool wants_again =

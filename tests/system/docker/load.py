@@ -4,6 +4,7 @@ import contextlib
 import json
 import re
 import signal
+import subprocess
 import tempfile
 
 from tests.lib import LETHE_BENCH, background, check, equal, retry
@@ -85,7 +86,8 @@ class Load:
     def finish(self):
         self.wait_for_writes()
         self.process.send_signal(signal.SIGINT)
-        self.process.wait(PATIENCE)  # exits with 1 also if a request has failed
+        with contextlib.suppress(subprocess.TimeoutExpired):  # it gives each error a minute; the check below shows them
+            self.process.wait(PATIENCE)  # exits with 1 also if a request has failed
         text = self.log.read()
         verdicts = re.findall(
             r"^verified.*: ([1-9].* acknowledged messages, .*, [1-9].* deleted);.*; no errors$", text, re.M

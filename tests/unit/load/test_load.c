@@ -13,6 +13,7 @@
 
 struct script {
     unsigned requests, hang_up_every, refuse_every;
+    int refusal;            /* its status; 0: 503 */
     unsigned retry_after_s; /* of refusals; 0: none */
     unsigned slow_ms;       /* of the stopped clock, before each reply */
     uint64_t seq;
@@ -52,8 +53,9 @@ static const char *answer(const char *request, void *arg)
     char retry_after[32] = "";
     if (is_refused && script->retry_after_s != 0)
         snprintf(retry_after, sizeof(retry_after), "Retry-After: %u\r\n", script->retry_after_s);
+    int refusal = script->refusal != 0 ? script->refusal : 503;
     snprintf(script->text, sizeof(script->text), "HTTP/1.1 %d X\r\n%sContent-Length: %zu\r\n\r\n%s",
-             is_refused ? 503 : 201, retry_after, body.len, buf_string(&body));
+             is_refused ? refusal : 201, retry_after, body.len, buf_string(&body));
     buf_done(&body);
     return script->text;
 }
@@ -134,6 +136,26 @@ START_TEST(test_batches_with_refusals)
     ck_assert_uint_eq(fates->refused, 30);
     ck_assert_uint_eq(counts->refused, 3);
     ck_assert_uint_eq(counts->messages, 270);
+    free(fates);
+    free(counts);
+    free(script);
+}
+END_TEST
+
+/* The second message gets no reply, then the 403 of a proxy, then no reply again, and then its seq. */
+START_TEST(test_a_proxy_settles_no_doubt)
+{
+    struct script *script = calloc(1, sizeof(*script));
+    struct load_counts *counts = calloc(1, sizeof(*counts));
+    struct bench_options options = {
+        .workload = BENCH_SINGLE, .clients = 1, .threads = 1, .count = 2, .has_numbers = true};
+    script->hang_up_every = 2;
+    script->refuse_every = 3;
+    script->refusal = 403;
+    struct fates *fates = run(script, &options, counts);
+    ck_assert_uint_eq(script->requests, 5);
+    ck_assert_uint_eq(fates->acknowledged, 2);
+    ck_assert_uint_eq(fates->refused, 0);
     free(fates);
     free(counts);
     free(script);
@@ -236,7 +258,7 @@ END_TEST
 
 Suite *suite_load(void)
 {
-    return UNIT_SUITE("load", 30, test_counted_run, test_batches_with_refusals,
+    return UNIT_SUITE("load", 30, test_counted_run, test_batches_with_refusals, test_a_proxy_settles_no_doubt,
                       test_refused_clients_respect_retry_after, test_patience_bounds_the_wait,
                       test_server_that_hangs_up, test_fixed_rate_keeps_its_schedule);
 }
