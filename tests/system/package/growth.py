@@ -39,7 +39,7 @@ ALONE = {
 DEFAULT_NAME = {"make-certs certs orders": "make-certs certs lethe"}
 CLONE = f"~{YOU}/lethe"
 # The program of the consumer: it reads its feed, and confirms it.
-CONSUME = f"""cursor=$(lethectl consumer show index -o json | jq -r .cursor) &&
+CONSUME = """cursor=$(lethectl consumer show index -o json | jq -r .cursor) &&
 cursor=$(lethectl changes --channel-type 5 --cursor "$cursor" | sed -n 's/^cursor *//p') &&
 lethectl consumer set index --channel-type 5 --cursor $cursor"""
 
