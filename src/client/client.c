@@ -461,13 +461,34 @@ static void record_503(struct client_reply *reply, struct client_reply *first_50
     buf_append_bytes(&first_503->body, buf_bytes(&reply->body));
 }
 
-/* Returns libcurl's code for a missing reply. Keeps the reason for the 503 in client->error, for the user to see. */
-static CURLcode treat_503_as_lost_reply(struct client *client, const struct client_reply *reply)
+/* Returns whether an error is that of a node. Any other comes from a proxy. */
+static bool is_error_of_node(const struct client_reply *reply)
+{
+    json_t *problem = NULL;
+    bool ret =
+        jtree_parse(buf_bytes(&reply->body), &problem, NULL) == OK && jtree_get_text(problem, "code", NULL) != NULL;
+    json_decref(problem);
+    return ret;
+}
+
+/* Returns whether the reply to a write fails to say what became of it. A proxy can fail after it has passed the write
+ * on. And the refusal of a retry says nothing about an earlier copy, unless a node finds the request malformed. */
+static bool leaves_write_in_doubt(const struct client_reply *reply, bool is_retry)
+{
+    if (reply->status < 300)
+        return false;
+    if (!is_error_of_node(reply))
+        return is_retry || reply->status >= 500;
+    return is_retry && reply->status != 400 && reply->status != 413 && reply->status != 415;
+}
+
+/* Returns libcurl's code for a missing reply. Keeps the reason for the error in client->error, for the user to see. */
+static CURLcode treat_as_lost_reply(struct client *client, const struct client_reply *reply, bool is_retry)
 {
     struct buf problem = BUF_INIT;
     client_print_problem(reply->status, buf_bytes(&reply->body), &problem);
-    (void)snprintf(client->error, sizeof(client->error), "a reply was lost, and the retry got %s",
-                   buf_string(&problem));
+    (void)snprintf(client->error, sizeof(client->error), "%s %s",
+                   is_retry ? "a reply was lost, and the retry got" : "a proxy has replied", buf_string(&problem));
     buf_done(&problem);
     return CURLE_GOT_NOTHING;
 }
@@ -492,6 +513,10 @@ static enum err try_servers(struct client *client, const struct client_request *
         CURLcode code = try_server_retrying_502(client, index, &attempt);
         note_health(client, index, code, &attempt);
 
+        bool is_retry = attempt.sends_count > 1 || error_to_return.err == ERR_OUTCOME_UNKNOWN;
+        if (code == CURLE_OK && request->method != CLIENT_GET && leaves_write_in_doubt(reply, is_retry))
+            code = treat_as_lost_reply(client, reply, is_retry);
+
         /* The normal case: a complete reply other than 503. A stream that the caller has stopped on purpose is an
          * answer too, although libcurl reports an error for it. */
         bool is_answered = (code == CURLE_OK && reply->status != 503) || reply->is_stopped_by_caller;
@@ -508,11 +533,6 @@ static enum err try_servers(struct client *client, const struct client_request *
         }
         if (attempt.is_too_large)
             return why_set(why, ERR_TOO_LARGE, "%s: the reply is larger than %d bytes", reply->server, BODY_MAX_BYTES);
-
-        /* This server was sent the write more than once, because a reply was lost. Its 503 says only that the last send
-         * had no effect. An earlier send may have been applied, so the outcome is unknown. */
-        if (code == CURLE_OK && attempt.sends_count > 1 && request->method != CLIENT_GET)
-            code = treat_503_as_lost_reply(client, reply);
 
         /* This server has replied 503. It has not applied the request, so try the next one. */
         if (code == CURLE_OK) {

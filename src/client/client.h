@@ -73,7 +73,7 @@ void client_print_problem(int status, struct bytes body, struct buf *out);
 /* Sends a request and waits for the reply. Returns OK for any HTTP status; the status is 503 only if no server gave
  * another reply. A 502 comes from a proxy, and counts as no reply.
  * Errors: ERR_IO               no server could be reached; the request was not sent
- *         ERR_OUTCOME_UNKNOWN  a write was sent, but no complete reply arrived
+ *         ERR_OUTCOME_UNKNOWN  a write was sent, but no reply says what became of it
  *         ERR_TIMEOUT          a GET got no complete reply, or a stream (on_data) broke
  *         ERR_TOO_LARGE        the reply exceeds 256 MiB */
 MUST_USE enum err client_call(struct client *client, const struct client_request *request, struct client_reply *reply,

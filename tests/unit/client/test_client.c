@@ -9,7 +9,9 @@
 #include <string.h>
 
 #define OK_REPLY "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok"
-#define BUSY_REPLY "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 3\r\nContent-Length: 4\r\n\r\nbusy"
+#define NODE_ERROR(status) "HTTP/1.1 " #status " X\r\nContent-Length: 15\r\n\r\n{\"code\":\"busy\"}"
+#define PROXY_ERROR(status) "HTTP/1.1 " #status " X\r\nContent-Length: 2\r\n\r\nno"
+#define BUSY_REPLY NODE_ERROR(503)
 #define UNREACHABLE "http://127.0.0.1:1"
 
 static char last_request[4096];
@@ -212,10 +214,10 @@ START_TEST(test_faults_of_all_servers)
         struct client *client = client_of(orders[i][0], orders[i][1]);
         ck_assert_int_eq(client_call(client, &request, &reply, NULL), OK);
         ck_assert_int_eq(reply.status, 503);
-        ck_assert_str_eq(buf_string(&reply.body), "busy");
+        ck_assert_str_eq(buf_string(&reply.body), "{\"code\":\"busy\"}");
         const char *first = strstr(buf_string(&reply.faults), orders[i][0]);
         ck_assert(first != NULL && strstr(first, "\n") < strstr(first, orders[i][1]));
-        ck_assert_ptr_nonnull(strstr(first, ": 503: busy\n"));
+        ck_assert_ptr_nonnull(strstr(first, ": 503 busy: \n"));
         client_free(client);
     }
     /* A write that may have been applied is not refused, whatever the next server says. */
@@ -346,7 +348,7 @@ START_TEST(test_refusal_after_a_lost_reply)
         const struct client_request request = post(true);
         ck_assert_int_eq(client_call(client, &request, &reply, NULL), OK);
         ck_assert_int_eq(client_call(client, &request, &reply, &why), ERR_OUTCOME_UNKNOWN);
-        ck_assert_ptr_nonnull(strstr(why.text, "503: busy"));
+        ck_assert_ptr_nonnull(strstr(why.text, "503 busy"));
         ck_assert_int_eq(client_call(client, &get, &reply, NULL), OK);
         ck_assert_int_eq(reply.status, 503);
 
@@ -354,6 +356,55 @@ START_TEST(test_refusal_after_a_lost_reply)
         client_free(client);
         unit_server_stop(server);
     }
+}
+END_TEST
+
+static const char *answer_always(const char *request, void *arg)
+{
+    (void)request;
+    return *(const char **)arg;
+}
+
+START_TEST(test_which_errors_settle_a_write)
+{
+    static const struct {
+        const char *reply;
+        bool settles_first, settles_retry;
+    } cases[] = {{NODE_ERROR(400), true, true},   {NODE_ERROR(413), true, true},    {NODE_ERROR(415), true, true},
+                 {NODE_ERROR(403), true, false},  {NODE_ERROR(409), true, false},   {NODE_ERROR(429), true, false},
+                 {NODE_ERROR(507), true, false},  {PROXY_ERROR(302), true, false},  {PROXY_ERROR(403), true, false},
+                 {PROXY_ERROR(413), true, false}, {PROXY_ERROR(503), false, false}, {PROXY_ERROR(520), false, false}};
+    struct unit_server *rude = unit_server_start(hang_up, NULL), *good = unit_server_start(answer_ok, NULL);
+    const struct client_request once = post(false), repeatable = post(true);
+    struct client_reply reply;
+    client_reply_init(&reply);
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const char *error = cases[i].reply;
+        enum err after_loss = cases[i].settles_retry ? OK : ERR_OUTCOME_UNKNOWN;
+        struct unit_server *server = unit_server_start(answer_always, &error);
+        struct client *client = client_of(unit_server_url(server), unit_server_url(good));
+        ck_assert_int_eq(client_call(client, &once, &reply, NULL), cases[i].settles_first ? OK : ERR_OUTCOME_UNKNOWN);
+        ck_assert_uint_eq(unit_server_requests(good), 0);
+        client_free(client);
+
+        client = client_of(unit_server_url(rude), unit_server_url(server));
+        ck_assert_int_eq(client_call(client, &repeatable, &reply, NULL), after_loss);
+        ck_assert_int_eq(client_call(client, &get, &reply, NULL), OK);
+        client_free(client);
+        unit_server_stop(server);
+
+        const char *replies[] = {PROXY_ERROR(502), error}, **next = replies;
+        server = unit_server_start(answer_in_turn, &next);
+        client = client_of(unit_server_url(server), NULL);
+        ck_assert_int_eq(client_call(client, &repeatable, &reply, NULL), after_loss);
+        client_free(client);
+        unit_server_stop(server);
+    }
+
+    client_reply_done(&reply);
+    unit_server_stop(rude);
+    unit_server_stop(good);
 }
 END_TEST
 
@@ -404,5 +455,5 @@ Suite *suite_client(void)
                       test_append_is_not_repeated_on_a_dead_connection,
                       test_write_without_a_body_is_not_repeated_on_a_dead_connection,
                       test_harmless_write_is_repeated_on_a_dead_connection, test_refusal_after_a_lost_reply,
-                      test_broken_stream_is_reported_after_a_refusal);
+                      test_which_errors_settle_a_write, test_broken_stream_is_reported_after_a_refusal);
 }
