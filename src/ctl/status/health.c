@@ -81,12 +81,33 @@ static bool are_servers_ready(struct ctl *ctl, struct buf *why)
     return is_ready;
 }
 
+/* Asks for the state of the cluster. Returns the reply, which the caller frees, or NULL. Writes a text to *problem, for
+ * the case that the reply lacks that state. */
+static json_t *get_cluster(struct ctl *ctl, struct buf *problem)
+{
+    const struct client_request request = {.method = CLIENT_GET, .path = CTL_CLUSTER_REPORTS_PATH, .may_repeat = true};
+    struct client_reply reply;
+    struct why why = {0};
+    json_t *cluster = NULL;
+    client_reply_init(&reply);
+
+    if (client_call(ctl->client, &request, &reply, &why) != OK)
+        buf_append_string(problem, why.text);
+    else if (jtree_parse(buf_bytes(&reply.body), &cluster, NULL) != OK)
+        buf_printf(problem, "status %d", reply.status);
+    else /* without the id of the request, which would make each poll print a line */
+        buf_printf(problem, "status %d: %s", reply.status, jtree_get_text(cluster, "detail", "no reason is given"));
+
+    client_reply_done(&reply);
+    return cluster;
+}
+
 /* Returns whether all given servers are ready, and the cluster is healthy. Writes the cluster's summary, or the problem
  * of a server, to *summary. */
 static bool check_health(struct ctl *ctl, struct buf *summary)
 {
-    json_t *cluster = NULL;
-    int http_status = ctl_get_quietly(ctl, CTL_CLUSTER_REPORTS_PATH, &cluster);
+    struct buf problem = BUF_INIT;
+    json_t *cluster = get_cluster(ctl, &problem);
     const json_t *health = json_object_get(cluster, "health");
     bool is_healthy = jtree_get_bool(health, "healthy", false);
 
@@ -95,15 +116,14 @@ static bool check_health(struct ctl *ctl, struct buf *summary)
     bool has_unready_server = (is_healthy || health == NULL) && !are_servers_ready(ctl, summary);
     if (!has_unready_server) {
         buf_clear(summary);
-        bool is_refused = http_status == 401 || http_status == 403;
         if (health == NULL)
-            buf_printf(summary, "the state of the cluster is unknown: status %d%s", http_status,
-                       is_refused ? ", because the token is missing, is wrong, or lacks a role." : "");
+            buf_printf(summary, "the state of the cluster is unknown: %s.", buf_string(&problem));
         else
             client_append_printable(bytes_of_string(jtree_get_text(health, "summary", "")), summary);
     }
 
     json_decref(cluster);
+    buf_done(&problem);
     return is_healthy && !has_unready_server;
 }
 

@@ -267,9 +267,10 @@ START_TEST(test_exit_when_healthy)
     struct probe unwell = {.rows = {READY, UNWELL}};
     ck_assert_int_eq(PROBE(&unwell, "health", "--wait=400ms"), CTL_NOT_YET);
     ck_assert(probe_told(&unwell, "timed out, not healthy: Something is wrong. 'lethectl status'"));
-    struct probe unknown = {.rows = {READY, {"GET /v1/cluster", "{}", 403}}};
+    struct probe unknown = {
+        .rows = {READY, {"GET /v1/cluster", "{\"code\":\"forbidden\",\"detail\":\"not you\"}", 403}}};
     ck_assert_int_eq(PROBE(&unknown, "health", "--wait=400ms"), CTL_NOT_YET);
-    ck_assert(probe_told(&unknown, "the state of the cluster is unknown: status 403, because the token is"));
+    ck_assert(probe_told(&unknown, "the state of the cluster is unknown: status 403: not you"));
     struct probe silent = {.rows = {{"GET /readyz", NULL}}};
     ck_assert_int_eq(PROBE(&silent, "health", "--wait=300ms"), CTL_NOT_YET);
 }
