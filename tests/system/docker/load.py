@@ -93,6 +93,7 @@ class Load:
             r"^verified.*: ([1-9].* acknowledged messages, .*, [1-9].* deleted);.*; no errors$", text, re.M
         )
         equal(len(verdicts), 2, text[-3000:])  # through the leaders, and on each replica
+        check(self.process.poll() is not None, "lethe-bench has not ended after its verdicts")
         retry(self.are_equal, PATIENCE, "all replicas are equal")
         self.note = verdicts[0]
 
