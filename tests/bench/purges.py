@@ -35,6 +35,7 @@ FULL_MILLIONS, ROOMS = 3.56, 40000
 QUIET_SENDS, BUSY_SENDS, CHANGES = 4860, 500000, 98  # between two routine purges
 MANY_DELETES = 50000
 WARM_UP_PURGES = 4  # after a bulk load, the first purges also make the upper levels small
+SETTLING_PURGES = 18  # with those: purges are cheaper until new messages have filled these levels
 PURGES_IN_DEADLINE = 1 / 0.7  # a short routine purge is due after 70 % of erasure.deadline
 MEASURED_PURGES, ERASURES, OLD_CHANGES = 8, 6, 10
 TIMEOUT_S = 1800
@@ -130,7 +131,7 @@ def purges_after_changes(saved, old_count):
     costs, half = [], (CHANGES - old_count) // 2
     with Chat(saved) as chat:
         earlier = chat.plant_recent(half)
-        for _ in range(WARM_UP_PURGES + MEASURED_PURGES):
+        for _ in range(SETTLING_PURGES + MEASURED_PURGES):
             texts = {**earlier, **chat.plant_recent(half)}
             chat.send(QUIET_SENDS)
             earlier = chat.plant_recent(half)
@@ -225,7 +226,7 @@ PARTS = {
 
 
 def later(costs):
-    return statistics.mean(costs[WARM_UP_PURGES:])
+    return statistics.mean(costs[SETTLING_PURGES:])
 
 
 def rows(run):
@@ -235,9 +236,9 @@ def rows(run):
         ("the bulk load", run["load_mb"], None),
         (f"the first {WARM_UP_PURGES} routine purges after it, together", sum(run["recent_mb"][:WARM_UP_PURGES]), None),
         (f"a later routine purge, after {CHANGES} changes of new messages", later(run["recent_mb"]), 25),
-        ("the most expensive of these", max(run["recent_mb"][WARM_UP_PURGES:]), None),
+        ("the most expensive of these", max(run["recent_mb"][SETTLING_PURGES:]), None),
         ("a later routine purge, if a tenth of the messages are old", later(run["old_mb"]), 50),
-        ("the most expensive of these", max(run["old_mb"][WARM_UP_PURGES:]), None),
+        ("the most expensive of these", max(run["old_mb"][SETTLING_PURGES:]), None),
         (f"a routine purge of one new message, after {BUSY_SENDS:,} sends", run["busy_purge_mb"], None),
         ("what each old message adds to a purge on such a node", run["busy_change_mb"], 10),
         (f"a routine purge after {MANY_DELETES:,} deletes of messages of any age", run["many_mb"], None),
