@@ -61,6 +61,7 @@ class Chat(Store):
         for room in rooms:
             text = base64.b64encode(os.urandom(45)).decode()
             texts[self.write_as(user, [room], payload=text)[0]] = text
+        self.changed.update(texts)  # in a small room, old_message could choose one of them
         return texts
 
     def plant_recent(self, count):
