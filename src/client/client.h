@@ -70,8 +70,8 @@ void client_reply_done(struct client_reply *reply); /* frees the buffers; the re
 /* Appends an error reply as text: "422 end_beyond_last: the range ends ..." */
 void client_print_problem(int status, struct bytes body, struct buf *out);
 
-/* Sends a request and waits for the reply. Returns OK for any HTTP status; the status is 503 only if no server gave
- * another reply. A 502 comes from a proxy, and counts as no reply.
+/* Sends a request and waits for the reply. Returns OK also for an error status; the status is 503 only if no server
+ * gave another reply. A proxy's 502 counts as no reply, and so does any error that leaves a write in doubt.
  * Errors: ERR_IO               no server could be reached; the request was not sent
  *         ERR_OUTCOME_UNKNOWN  a write was sent, but no reply says what became of it
  *         ERR_TIMEOUT          a GET got no complete reply, or a stream (on_data) broke
