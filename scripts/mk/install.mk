@@ -102,7 +102,7 @@ $(foreach program,$(PROGRAMS),$(eval $(call next_rules,$(program))))
 next: $(NEXT_PROGRAMS) ## build the programs with another version, for testing upgrades (NEXT_VERSION= NEXT_FEATURE_LEVEL=)
 
 # ---- the daemon of the last release, for testing upgrades. It needs the history of the repository ----
-RELEASED_COMMIT := c3c93404
+RELEASED_COMMIT := b162cc562
 $(BUILD)/released/build/bin/lethed:
 	$(Q)rm -rf $(BUILD)/released && mkdir -p $(BUILD)/released
 	$(Q)git archive $(RELEASED_COMMIT) Makefile VERSION api cmd conf scripts src | tar -x -C $(BUILD)/released

@@ -19,7 +19,8 @@ FINALIZE = "/v1/admin/upgrade:finalize"
 
 
 def use_features(nodes, user):
-    """Through each node: sets and removes a limit, and then erases a user."""
+    """Through each node: sets and removes a limit, and then erases a user within a prefix, which the job's row keeps
+    or withholds by the level."""
     room = f"/v1/channels/3/room-of-{user}"
     for node in nodes:
         node.insist("POST", room + "/messages", {"payload": "secret", "from_uid": user}, expect=201)
@@ -28,7 +29,8 @@ def use_features(nodes, user):
         node.insist("DELETE", room + "/retention", expect=200)
         node.insist("DELETE", f"/v1/channels/3/unused-{user}/retention", expect=200)
 
-    job = nodes[-1].insist("POST", "/v1/messages:delete", {"from_uid": user, "erase": True}, expect=202).json["id"]
+    erasure = {"from_uid": user, "channel_prefix": "room-", "erase": True}
+    job = nodes[-1].insist("POST", "/v1/messages:delete", erasure, expect=202).json["id"]
     equal(wait_job(nodes[0], f"/v1/jobs/{job}")["state"], "done", "the erasure")
     retry(lambda: nodes[0].ask("GET", f"/v1/jobs/{job}/certificate", expect=200), PATIENCE, "a certificate")
     equal(nodes[0].insist("POST", "/v1/messages:count", {"from_uid": user}, expect=200).json["message_count"], 0, user)
@@ -43,8 +45,6 @@ def restart_as(node, program):
 def finalize(cluster):
     level = told(cluster.nodes[0])[1]
     check(in_force(cluster) < level, "the level has risen before the upgrade was finalized")
-    case = {"from_uid": "nobody", "own_prefix": "nobody/", "erase": True}
-    check("finalize" in cluster.nodes[0].insist("POST", "/v1/messages:delete", case, expect=409).json["detail"])
     cluster.nodes[0].insist("POST", FINALIZE, {}, expect=202)
     wait_until(lambda: in_force(cluster) == level, PATIENCE, "the new level is in force")
 
@@ -62,7 +62,7 @@ def expect_no_restore(context, *sources):
     code, _, err = run_program(
         [RELEASED, "restore", "--from", *sources, "--data-dir", into, "--yes"], 60, may_fail=True
     )
-    check(code != 0 and "level 2" in err, f"the last release restores {sources}: {code}: {err}")
+    check(code != 0 and "level 3" in err, f"the last release restores {sources}: {code}: {err}")
 
 
 def refuse_new_data(context):
@@ -105,7 +105,7 @@ def upgrade_single_node(context, users):
         restart_as(node, program).wait_ready()
         use_features([node], next(users))
 
-    restored = restore(context, "level-1", [back_up(context, [node])], 2)
+    restored = restore(context, "old-level", [back_up(context, [node])], 2)
     restored.program = RELEASED
     restored.start().wait_ready()
     equal(restored.stop(), 0, "the exit code")

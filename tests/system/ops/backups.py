@@ -396,7 +396,7 @@ def test_nodes_without_schedules_are_saved():
     """version 0.1.0 reports the feature level 1, or 0 on a single node"""
     with new_site(is_remote=False) as site:
         for level in (0, 1):
-            lower = f"""real "$@" && sed -i 's/"feature_level":2/"feature_level":{level}/g' "$TMPDIR"/*/reply"""
+            lower = f"""real "$@" && sed -i 's/"feature_level":[0-9]*/"feature_level":{level}/g' "$TMPDIR"/*/reply"""
             with site.broken("curl", "*/v1/cluster*", lower), site.broken("lethectl", "*schedule*", "exit 1"):
                 site.save()
         equal((len(site.names(".full")), len(site.names(".diff"))), (1, 1))
