@@ -246,9 +246,8 @@ def parse_arguments() -> argparse.Namespace:
 
 @contextlib.contextmanager
 def connected() -> Iterator[tuple[Database, Client]]:
-    named = os.environ.get("LETHE_SERVER") or "localhost:5001"
+    servers = os.environ.get("LETHE_SERVER") or "localhost:5001"
     authority = os.environ.get("LETHE_CACERT")
-    servers = [one if "://" in one else f"http://{one}" for one in map(str.strip, named.split(","))]
     try:
         verify = ssl.create_default_context(cafile=authority or None)
     except OSError as error:

@@ -118,12 +118,29 @@ ops_flag() {
     esac
 }
 
-# server_list: prints one server per line, as host:port or https://host:port
-server_list() {
-    echo "$ops_servers" | tr ',' '\n' | sed -e 's,^ *http://,,' -e 's,[/ ]*$,,' -e '/^$/d'
+# read_servers: checks ops_servers, and sets ops_urls to the same list as http://host:port or https://host:port. Either
+# all servers have TLS or none, so that no failover can send the token in clear.
+read_servers() {
+    ops_urls=$(jq -nr --arg list "$ops_servers" '
+        def url: (capture("\\A(?<scheme>[hH][tT][tT][pP][sS]?://)?(?<host>[A-Za-z0-9_.-]+|\\[[0-9A-Fa-f:.]+\\])" +
+                "(:(?<port>[0-9]{1,5}))?/*\\z") | (.port // "5001" | tonumber) as $port | select(0 < $port and $port < 65536) |
+            "\(.scheme // "http://" | ascii_downcase)\(.host):\($port)") // error("a server must be host:port");
+        try ([$list | split(",")[] | sub("\\A\\s+"; "") | sub("\\s+\\z"; "") | select(. != "") | url] |
+            if . == [] then "no server given"
+            elif map(.[:5]) | unique | length > 1 then "if one server has https://, all must have it"
+            else join(",") end) catch .') || die 1 "cannot read the list of servers"
+    case $ops_urls in
+    http*) ;;
+    *) usage_error "$ops_urls" ;;
+    esac
 }
 
-# get_from SERVER PATH [HEADER]: sends one GET request. Sets ops_status, and writes the reply to the files
+# server_list: prints one server per line, after read_servers
+server_list() {
+    echo "$ops_urls" | tr ',' '\n'
+}
+
+# get_from URL PATH [HEADER]: sends one GET request. Sets ops_status, and writes the reply to the files
 # reply and head. ops_status is 0 if there was no reply.
 #
 # Only the server may get the token. So curl reads it from standard input, because other users can read command lines,
@@ -131,20 +148,17 @@ server_list() {
 get_from() {
     : >"$ops_reply"
     : >"$ops_head"
-    case $1 in
-    https://*) ops_url=$1$2 ;;
-    *) ops_url=http://$1$2 ;;
-    esac
     ops_authorization=${LETHE_TOKEN:+Authorization: Bearer $LETHE_TOKEN}
     ops_status=$(printf '%s\n' "Accept: application/json" "${3:-}" "$ops_authorization" |
         curl -q -sS --noproxy '*' -H @- ${LETHE_CACERT:+--cacert "$LETHE_CACERT"} -m "$ops_timeout" \
-            --connect-timeout 3 -o "$ops_reply" -D "$ops_head" -w '%{http_code}' "$ops_url" 2>"$ops_dir/error") ||
+            --connect-timeout 3 -o "$ops_reply" -D "$ops_head" -w '%{http_code}' "$1$2" 2>"$ops_dir/error") ||
         ops_status=0
 }
 
 # get PATH [HEADER]: tries the servers in turn until one replies with 2xx; skips those that cannot be
 # reached or reply with 503. Exits with the problem on any other reply.
 get() {
+    read_servers
     ops_refusal=
     for one in $(server_list); do
         get_from "$one" "$@"

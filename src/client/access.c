@@ -2,22 +2,37 @@
 /* Reads the flags and environment variables for access.h, and creates clients. */
 #include "client/access.h"
 
+#include "base/alloc.h"
 #include "client/url.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #define DEFAULT_SERVER "http://127.0.0.1:5001"
+#define BLANKS " \t\r\n"
 
-/* Checks the address of a server, and adds it to access->servers in the form "http://host:port". */
-static enum err add_server(struct client_access *access, const char *text, struct why *why)
+/* Checks an entry of a list of servers, and adds it to access->servers in the form "http://host:port". Skips a blank
+ * one. */
+static enum err add_server(struct client_access *access, const char *entry, struct why *why)
 {
+    entry += strspn(entry, BLANKS);
+    size_t len = strlen(entry);
+    while (len > 0 && strchr(BLANKS, entry[len - 1]) != NULL)
+        len--;
+    if (len == 0)
+        return OK;
+
     struct client_server server;
+    char *text = alloc_string_len(entry, len);
     enum err err = client_url_parse_server(text, &server, why);
+    free(text);
     if (err != OK)
         return err;
 
     char url[CLIENT_URL_SERVER_MAX_BYTES];
     client_url_print_server(&server, url);
+    if (access->servers.count > 0 && strncmp(url, access->servers.items[0], strlen("https")) != 0)
+        return why_set(why, ERR_BAD_PARAMETER, "if one server has https://, all must have it");
     return flag_list_add(&access->servers, url, why);
 }
 

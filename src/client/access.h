@@ -18,7 +18,8 @@ struct client_access {
 
 /* Decides which servers and credentials a tool uses. The caller first stores the values of its flags in *access,
  * except for the servers, which it passes in `servers`. This function fills in access->servers, and takes from the
- * environment what the flags have not given. The default server is on this machine.
+ * environment what the flags have not given. The default server is on this machine. Either all servers have TLS
+ * or none, so that no failover can send the token in clear.
  * Call client_access_done afterwards, also after an error. Errors: ERR_BAD_PARAMETER. */
 MUST_USE enum err client_access_init(struct client_access *access, const struct flag_list *servers, struct why *why);
 void client_access_done(struct client_access *access);

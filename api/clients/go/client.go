@@ -17,6 +17,7 @@ import (
 	"net"
 	"net/http"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -65,30 +66,64 @@ const (
 	continueTime       = time.Second      // after which a body is sent anyway, because a proxy may not answer "Expect"
 )
 
-var serverURL = regexp.MustCompile(`^https?://([\w.-]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?(/[^\s?#]*)?$`)
+var serverEntry = regexp.MustCompile(`^([hH][tT][tT][pP][sS]?://)?([\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?(/[^\s?#]*)?$`)
+
+// urlOf returns the URL for an entry of a list of servers, and whether the entry is valid.
+func urlOf(entry string) (string, bool) {
+	parts := serverEntry.FindStringSubmatch(entry)
+	if parts == nil {
+		return "", false
+	}
+	scheme, host, port, path := parts[1], parts[2], cmp.Or(parts[3], "5001"), parts[4]
+	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {
+		return "", false
+	}
+	if scheme == "" {
+		return "http://" + host + ":" + port, path == ""
+	}
+	return strings.ToLower(scheme) + entry[len(scheme):], true
+}
+
+// urlsOf reads a list of servers. Either all have TLS or none, so that no failover can send the token in clear.
+func urlsOf(servers string) ([]string, error) {
+	var urls []string
+	for entry := range strings.SplitSeq(servers, ",") {
+		if entry = strings.TrimSpace(entry); entry == "" {
+			continue
+		}
+		server, ok := urlOf(strings.TrimRight(entry, "/"))
+		if !ok {
+			return nil, invalid("servers must be URLs without a user name, such as http://localhost:5001")
+		}
+		urls = append(urls, server)
+		if strings.HasPrefix(server, "https:") != strings.HasPrefix(urls[0], "https:") {
+			return nil, invalid("if one server has https://, all must have it")
+		}
+	}
+	if urls == nil {
+		return nil, invalid("no server given")
+	}
+	return urls, nil
+}
 
 // New returns a client. It makes no request.
 //
-// servers has the URLs of the nodes, separated by commas. Name all nodes, because the client uses no others.
+// servers has the URLs of the nodes, separated by commas. Name all nodes, because the client uses no others. If one
+// URL begins with https://, all must.
 func New(servers string, options *Options) (*Client, error) {
+	urls, err := urlsOf(servers)
+	if err != nil {
+		return nil, err
+	}
 	o := orZero(options)
 	c := &Client{
+		servers:   urls,
 		timeout:   cmp.Or(o.Timeout, 15*time.Second),
 		retryFor:  max(cmp.Or(o.RetryFor, 30*time.Second), 0),
 		transport: o.Transport,
 		logger:    cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
 		feeds:     new(sync.Map),
 		writers:   new(sync.RWMutex),
-	}
-	for server := range strings.SplitSeq(servers, ",") {
-		server = strings.TrimRight(strings.TrimSpace(server), "/")
-		if !strings.Contains(server, "://") {
-			server = "http://" + server
-		}
-		if !serverURL.MatchString(server) {
-			return nil, invalid("servers must be URLs without a user name, such as http://localhost:5001")
-		}
-		c.servers = append(c.servers, server)
 	}
 
 	switch {

@@ -4,7 +4,7 @@
 
 #include "load/chat.h"
 #include "client/client.h"
-#include "client/url.h"
+#include "client/access.h"
 #include "text/number.h"
 
 #include <stdlib.h>
@@ -76,13 +76,6 @@ bool bench_is_append(enum bench_workload workload)
     return workload == BENCH_SINGLE || workload == BENCH_BATCH || workload == BENCH_NDJSON || workload == BENCH_RAW;
 }
 
-/* Returns the value of an environment variable, or NULL if it is unset or empty. */
-static const char *variable_of(const char *name)
-{
-    const char *ret = getenv(name);
-    return ret != NULL && ret[0] != '\0' ? ret : NULL;
-}
-
 static void set_defaults(struct bench_options *options)
 {
     *options = (struct bench_options){.clients = 64,
@@ -95,26 +88,16 @@ static void set_defaults(struct bench_options *options)
                                       .page_limit = 100,
                                       .timeout_ms = 15000,
                                       .mix = {.append = 70, .page = 18, .point = 10, .delete = 2},
-                                      .seed = 1,
-                                      .token = variable_of("LETHE_TOKEN"),
-                                      .ca_file = variable_of("LETHE_CACERT")};
+                                      .seed = 1};
 }
 
 static enum err add_targets(struct bench_options *options, struct raw_flags *raw, struct why *why)
 {
-    const char *variable = variable_of("LETHE_SERVER");
-    enum err err = OK;
-    if (raw->targets.count == 0)
-        err = flag_list_add(&raw->targets, variable != NULL ? variable : "127.0.0.1:5001", why);
-    for (size_t i = 0; i < raw->targets.count && err == OK; i++) {
-        struct client_server server;
-        char text[CLIENT_URL_SERVER_MAX_BYTES];
-        err = client_url_parse_server(raw->targets.items[i], &server, why);
-        if (err == OK) {
-            client_url_print_server(&server, text);
-            err = flag_list_add(&options->targets, text, why);
-        }
-    }
+    struct client_access access = {.token = options->token, .ca_file = options->ca_file};
+    enum err err = client_access_init(&access, &raw->targets, why);
+    options->targets = access.servers; /* takes ownership */
+    options->token = access.token;
+    options->ca_file = access.ca_file;
     flag_list_done(&raw->targets);
     return err;
 }

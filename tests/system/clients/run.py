@@ -15,7 +15,7 @@ import sys
 from tests.lib import MissingTool, Runner, TemporaryCluster, free_port, run, tests_in
 from tests.lib.programs import CLIENT_PYTHON
 
-from . import answers, contract, golang, leaders, packages, suite
+from . import answers, contract, golang, leaders, packages, server_lists, suite
 from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver, for_each, self_signed
 
 PYTHON_PLACES = ["plain", "fork", "loops", "cancels"]
@@ -121,6 +121,8 @@ def tests_of(nodes, drivers):
         tests["typescript: many open rooms"] = (for_each, suite.many_open_rooms, nodes, typescript)
     if any(call.language == "go" for call in drivers):
         tests |= {name: (test, nodes) for name, test in tests_in(vars(golang), "go: ").items()}
+    for language in sorted({"sh", *(call.language for call in drivers)}):
+        tests[f"{language}: lists of servers"] = (server_lists.check_reader, language)
     for name, test in (tests_in(vars(contract)) | tests_in(vars(suite))).items():
         if able := [call for call in drivers if call.has_copies or not hasattr(test, "needs_copies")]:
             tests[f"all: {name}"] = (for_each, test, nodes, able)

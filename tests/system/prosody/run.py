@@ -345,6 +345,7 @@ def test_a_node_must_prove_its_name(site):
         f'lethe_servers = {{ "https://localhost:{site.cluster.node(1).port}" }}': (
             "the certificate is not for localhost"
         ),
+        'lethe_servers = { "https://127.0.0.1:1", "http://127.0.0.1:2" }': "all must have it",
     }
     for option, error in cases.items():
         with site.prosody(option) as prosody, User(prosody, "bob") as bob:

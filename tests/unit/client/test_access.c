@@ -3,6 +3,7 @@
 #include "client/access.h"
 #include "suites.h"
 
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -46,7 +47,30 @@ START_TEST(test_flags_precede_the_environment)
 }
 END_TEST
 
+/* The table is shared with the scripts and the client libraries. */
+START_TEST(test_lists_of_servers)
+{
+    json_t *cases = json_load_file("tests/system/clients/server_lists.json", 0, NULL);
+    ck_assert_uint_gt(json_array_size(cases), 0);
+    unsetenv("LETHE_TOKEN");
+    for (size_t i = 0; i < json_array_size(cases); i++) {
+        const json_t *one = json_array_get(cases, i), *wanted = json_object_get(one, "urls");
+        const char *list = json_string_value(json_object_get(one, "list"));
+        const struct flag_list no_flag = {.count = 0};
+        struct client_access access = {0};
+        setenv("LETHE_SERVER", list, 1);
+        bool is_accepted = client_access_init(&access, &no_flag, NULL) == OK;
+        ck_assert_msg(is_accepted == json_is_array(wanted), "'%s'", list);
+        ck_assert_msg(!is_accepted || access.servers.count == json_array_size(wanted), "'%s'", list);
+        for (size_t j = 0; j < json_array_size(wanted); j++)
+            ck_assert_str_eq(access.servers.items[j], json_string_value(json_array_get(wanted, j)));
+        client_access_done(&access);
+    }
+    json_decref(cases);
+}
+END_TEST
+
 Suite *suite_access(void)
 {
-    return UNIT_SUITE("access", 20, test_flags_precede_the_environment);
+    return UNIT_SUITE("access", 20, test_flags_precede_the_environment, test_lists_of_servers);
 }

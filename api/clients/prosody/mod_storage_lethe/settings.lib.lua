@@ -48,6 +48,11 @@ function Settings.read(context)
             settings.mistake = ("lethe_servers: '%s' must look like https://db1.example.org:5001"):format(address)
         end
     end
+    for _, server in ipairs(settings.servers) do
+        if server.uses_tls ~= settings.servers[1].uses_tls then
+            settings.mistake = "lethe_servers: if one server has https://, all must have it"
+        end
+    end
 
     local channel_type, prefix = context:get_option_string("lethe_channels", "7/xmpp/"):match("^(%d%d?%d?)/(.+)$")
     if not channel_type or tonumber(channel_type) > 255 or #prefix > MAX_PREFIX_BYTES then

@@ -27,6 +27,7 @@ SCAN_TIME = 60  # seconds for which a node may be silent while it reads many cha
 QUESTION_TIME = 2  # seconds for which a node may be silent when it is asked for its id and a leader
 FIRST_PAUSE = 0.05
 MAX_PAUSE = 2
+SERVER = re.compile(r"(https?://)?([\w.-]+|\[[0-9a-f:.]+\])(:\d{1,5})?(/[^\s?#]*)?", re.ASCII | re.IGNORECASE)
 # No node accepts more. It may close the connection while such a request is written, and then its refusal is lost.
 MAX_BODY_BYTES = 8 << 20
 MAX_HEAD_BYTES = 24 << 10  # the path, the query and the headers
@@ -177,13 +178,20 @@ class Attempts:
         await transport.waiter.wait(self.stop, timeout=pause)
 
 
-def urls_of(servers: str | Sequence[str]) -> list[str]:
-    names = servers.split(",") if isinstance(servers, str) else servers
-    names = [name.strip().rstrip("/") for name in names]
-    urls = [name if "://" in name else "http://" + name for name in names]
-    pattern = r"https?://([\w.-]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?(/[^\s?#]*)?"
-    is_valid = urls and all(re.fullmatch(pattern, url) for url in urls)
+def url_of(entry: str) -> str:
+    found = SERVER.fullmatch(entry)
+    scheme, host, port, path = found.groups("") if found else ("", "", "", "")
+    is_valid = host and (scheme or not path) and 0 < int(port[1:] or 1) < 65536
     require(is_valid, "'servers' must be URLs without a user name, such as http://localhost:5001")
+    return f"{scheme.lower()}{host}{port}{path}" if scheme else f"http://{host}{port or ':5001'}"
+
+
+def urls_of(servers: str | Sequence[str]) -> list[str]:
+    """Either all servers have TLS or none, so that no failover can send the token in clear."""
+    entries = (servers if isinstance(servers, str) else ",".join(servers)).split(",")
+    urls = [url_of(entry.strip().rstrip("/")) for entry in entries if entry.strip()]
+    require(urls, "no server given")
+    require(len({url.startswith("https:") for url in urls}) == 1, "if one server has https://, all must have it")
     return urls
 
 

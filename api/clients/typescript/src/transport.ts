@@ -248,12 +248,22 @@ function targetOf({ path, query, wait = 0 }: Call): string {
   return path + (path.includes("?") ? "&" : "?") + search.join("&");
 }
 
-function urlsOf(servers: string | readonly string[]): string[] {
-  const names = typeof servers === "string" ? servers.split(",") : servers;
-  const urls = names.map((name) => (name.includes("://") ? "" : "http://") + name.trim().replace(/\/+$/, ""));
-  const pattern = /^https?:\/\/([\w.-]+|\[[0-9a-fA-F:.]+\])(:\d{1,5})?(\/[^\s?#]*)?$/;
-  const isValid = urls.length > 0 && urls.every((url) => pattern.test(url));
+function urlOf(entry: string): string {
+  const pattern = /^(https?:\/\/)?([\w.-]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?(\/[^\s?#]*)?$/i;
+  const [, scheme = "", host = "", port = "", path = ""] = pattern.exec(entry) ?? [];
+  const isPortValid = port === "" || (Number(port) > 0 && Number(port) < 65536);
+  const isValid = host !== "" && (scheme !== "" || path === "") && isPortValid;
   demand(isValid, "'servers' must be URLs without a user name, such as http://localhost:5001");
+  return scheme === "" ? `http://${host}:${port || 5001}` : scheme.toLowerCase() + entry.slice(scheme.length);
+}
+
+/** Either all servers have TLS or none, so that no failover can send the token in clear. */
+function urlsOf(servers: string | readonly string[]): string[] {
+  const entries = (typeof servers === "string" ? servers : servers.join(",")).split(",").map((entry) => entry.trim());
+  const urls = entries.filter((entry) => entry !== "").map((entry) => urlOf(entry.replace(/\/+$/, "")));
+  demand(urls.length > 0, "no server given");
+  const kinds = new Set(urls.map((url) => url.startsWith("https:")));
+  demand(kinds.size === 1, "if one server has https://, all must have it");
   return urls;
 }
 
