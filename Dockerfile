@@ -2,11 +2,11 @@
 # Builds the Debian package, and installs it in an image for x86-64 or arm64. lethed runs as an unprivileged user.
 #
 #   docker build -t lethe .
-#   docker run -p 127.0.0.1:5001:5001 -v lethe:/var/lib/lethe \
-#       -e LETHE_HTTP_LISTEN=0.0.0.0:5001 -e LETHE_AUTH_ALLOW_INSECURE=true lethe
+#   export LETHE_TOKEN=$(openssl rand -hex 16)
+#   docker run -p 127.0.0.1:5001:5001 -v lethe:/var/lib/lethe -e LETHE_HTTP_LISTEN=0.0.0.0:5001 -e LETHE_TOKEN lethe
 #
-# Without these two variables, lethed listens only on the loopback of the container. For access control,
-# use LETHE_AUTH_TOKENS_FILE instead of LETHE_AUTH_ALLOW_INSECURE. BASE must be an image of Debian 12 or 13;
+# Without LETHE_HTTP_LISTEN, lethed listens only on the loopback of the container. With it, lethed starts only if it has
+# a token: LETHE_TOKEN, or those of LETHE_AUTH_TOKENS_FILE. BASE must be an image of Debian 12 or 13;
 # scripts/base-image creates one without a registry. For a cluster of three nodes see conf/compose and
 # conf/kubernetes.
 ARG BASE=debian:13-slim

@@ -3476,8 +3476,9 @@ components:
       type: http
       scheme: bearer
       description: >-
-        Required if `auth.tokens_file` is set. Otherwise a node serves only its own account and root, and others
-        get 403, unless `auth.allow_insecure` is set. A token has roles, each for all channels or for those with a
+        Required if `auth.tokens_file` is set, or the node has taken its token from `LETHE_TOKEN`. Otherwise a node
+        serves only its own account and root, unless `auth.allow_insecure` is set. Others get 403, except for
+        /metrics from the same machine. A token has roles, each for all channels or for those with a
         given prefix. `read` allows reading and listing messages, `write` sending them, and `delete` deleting
         them. `admin` is needed for all paths below /v1/admin. /metrics needs `metrics` or `admin`; the state
         of the cluster, its nodes and slots needs `read` or `admin`; the delete log of a channel needs `read`

@@ -80,6 +80,9 @@ cluster:
   # Address and port at which this node listens for the other nodes. If empty, the node uses its address in cluster.members. If that is a host name and not an IP address, the node listens on all interfaces, at the port of that address.
   # Must be a string. Applied by a restart.
   #listen: ""
+  # Like auth.allow_insecure, but only for the connections between nodes: clients still need tokens. Only if nothing but the nodes can reach cluster.listen.
+  # Must be true or false. Applied by a restart.
+  #allow_insecure: false
   # Host and port at which the other nodes reach this node. Empty: its address in cluster.members.
   # Must be a string. Applied by a restart.
   #advertise: ""
@@ -182,7 +185,7 @@ storage:
 
 # Access control.
 auth:
-  # File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: the node serves only its own account and root.
+  # File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: a node on loopback serves only its own account and root, and any other takes the variable LETHE_TOKEN as its only token.
   # Must be a string. Applied by a restart.
   #tokens_file: ""
   # Allow other accounts and other machines to connect as clients without access tokens, and as nodes without TLS. Only for trusted networks.

@@ -102,7 +102,7 @@ struct node_options setup_node(const struct config *config, const struct node_me
     options.buffer_bytes = config->buffer_bytes;
     options.read_threads_max = config->read_threads_max;
     options.store_threads = config->store_threads;
-    options.trusts_network = config->auth_allow_insecure;
+    options.trusts_network = config->auth_allow_insecure || config->cluster_allow_insecure;
     options.members = members;
     options.members_count = (uint32_t)config->members_count;
     snprintf(options.listen, sizeof(options.listen), "%s", config->members_count > 0 ? config->cluster_listen : "");
@@ -121,6 +121,7 @@ struct http_options setup_http(const struct config *config)
     struct http_options options;
     http_options_init(&options);
     CONFIG_TABLE(CONFIG_SKIP, COPY, CONFIG_SKIP)
+    options.only_token = config->only_token;
     options.trusts_network = config->auth_allow_insecure;
     options.read_threads_max = config->read_threads_max;
     return options;
@@ -129,10 +130,12 @@ struct http_options setup_http(const struct config *config)
 static enum err check_tokens(const struct config *config, struct why *why)
 {
     struct tokens *tokens = NULL;
-    enum err err = tokens_load(config->tokens_file, &tokens, why);
+    bool has_file = config->only_token == NULL;
+    enum err err =
+        has_file ? tokens_load(config->tokens_file, &tokens, why) : tokens_of_secret(config->only_token, &tokens, why);
     tokens_free(tokens);
     if (err != OK)
-        why_wrap(why, "'auth.tokens_file'");
+        why_wrap(why, "%s", has_file ? "'auth.tokens_file'" : "LETHE_TOKEN");
     return err;
 }
 
@@ -165,7 +168,7 @@ static enum err check_http_tls(const struct config *config, enum setup_expired e
 enum err setup_check_files(const struct config *config, enum setup_expired expired, struct why *why)
 {
     enum err err = OK;
-    if (config->tokens_file[0] != '\0')
+    if (config->tokens_file[0] != '\0' || config->only_token != NULL)
         err = check_tokens(config, why);
     if (err == OK && config->members_count > 0 && config->cluster_tls_certificate[0] != '\0')
         err = check_cluster_tls(config, expired, why);

@@ -23,12 +23,14 @@ x-node: &node
     options:
       max-size: "20m"
       max-file: "5"
-  # This cluster has no authentication. The nodes communicate on an internal network, and the ports for
-  # clients are published only on the loopback of this machine. Use tokens before you publish them elsewhere.
+  # The ports for clients require the token. They have no TLS, so they are published only on the loopback of this
+  # machine.
   environment: &environment
     # The name of a node is the host name of its container.
     LETHE_CLUSTER_MEMBERS: node1@peer1:11110,node2@peer2:11110,node3@peer3:11110
-    LETHE_AUTH_ALLOW_INSECURE: "true"
+    # The nodes communicate on an internal network.
+    LETHE_CLUSTER_ALLOW_INSECURE: "true"
+    LETHE_TOKEN: &token "${LETHE_TOKEN:?set it to a random secret, as conf/compose/README.md shows}"
     LETHE_HTTP_LISTEN: 0.0.0.0:5001
     # For lethectl in a container.
     LETHE_SERVER: http-1:5001,http-2:5001,http-3:5001
@@ -91,6 +93,7 @@ services:
     security_opt: ["no-new-privileges:true"]
     environment:
       LETHE_SERVER: http-1:5001,http-2:5001,http-3:5001
+      LETHE_TOKEN: *token
       BACKUP_PLACE: /backups
     networks: [clients]
 
@@ -110,6 +113,7 @@ services:
     logging: {driver: none}
     environment:
       LETHE_SERVER: http-1:5001,http-2:5001,http-3:5001
+      LETHE_TOKEN: *token
     networks: [clients]
 
   # Started only with `--profile watch`; see README.md.
@@ -120,6 +124,10 @@ services:
       context: watch
       args:
         BASE: ${LETHE_BASE:-debian:13-slim}
+    environment:
+      LETHE_TOKEN: *token
+    # Prometheus reads a token only from a file.
+    entrypoint: [sh, -ec, 'printf %s "$$LETHE_TOKEN" >/tmp/lethe.token; exec prometheus "$$@"', sh]
     command:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus
@@ -141,10 +149,15 @@ services:
     restart: unless-stopped
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
+    # Without a password, Grafana would accept "admin". A random one admits no one.
+    entrypoint:
+      - sh
+      - -ec
+      - ': "$${GF_SECURITY_ADMIN_PASSWORD:=$$(head -c 18 /dev/urandom | base64)}"; export GF_SECURITY_ADMIN_PASSWORD; exec /run.sh'
     environment:
       # Viewing needs no login, changes need the password.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
-      GF_SECURITY_ADMIN_PASSWORD: ${GRAFANA_PASSWORD:-admin}
+      GF_SECURITY_ADMIN_PASSWORD: ${GRAFANA_PASSWORD:-}
       GF_ANALYTICS_REPORTING_ENABLED: "false"
       GF_ANALYTICS_CHECK_FOR_UPDATES: "false"
     ports: ["127.0.0.1:${GRAFANA_PORT:-3000}:3000"]

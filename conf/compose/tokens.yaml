@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# An addition to docker-compose.yaml, with which the nodes require tokens; see README.md.
+# An addition to docker-compose.yaml, with which the nodes take their tokens from a file; see README.md.
 services:
   node1: &node
     # The folder, because a mounted file would not follow an editor that replaces it.
@@ -8,8 +8,3 @@ services:
       LETHE_AUTH_TOKENS_FILE: /auth/tokens
   node2: *node
   node3: *node
-
-  backup: &client
-    environment:
-      LETHE_TOKEN: ${LETHE_TOKEN:-}
-  lethectl: *client

@@ -1,5 +1,5 @@
 # Example configuration of Prometheus for three nodes of Lethe, with the alerts in lethe.rules.yml.
-# Nodes without tokens serve Prometheus only if it runs under their account.
+# Nodes without tokens serve a Prometheus on their own machine.
 # If the nodes use tokens (auth.tokens_file), create one with the role `metrics`, and add to the job:
 #   authorization: {credentials_file: /etc/prometheus/lethe.token}
 global:

@@ -42,6 +42,9 @@ struct config {
     uint64_t buffer_bytes;
     uint32_t read_threads_max; /* for the node, and as many for the HTTP server */
     uint32_t store_threads;
+    /* The value of LETHE_TOKEN, if the node needs it: other machines can reach it, and it has no tokens file. Otherwise
+     * NULL. Borrowed from the environment. It is no option, because options are shown. */
+    const char *only_token;
     struct config_list warnings; /* one sentence each */
     char *file;                  /* owned; path of the configuration file, or NULL */
 };

@@ -82,6 +82,8 @@ static enum err load_variable(struct config *config, const char *variable, struc
 {
     size_t name_len = strcspn(variable, "=");
     const char *value = variable[name_len] == '=' ? variable + name_len + 1 : "";
+    if (name_equals(variable, name_len, "LETHE_TOKEN") && value[0] != '\0')
+        config->only_token = value; /* config_rules_check drops it, unless the node needs it */
     if (is_non_option_name(variable, name_len))
         return OK;
 

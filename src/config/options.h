@@ -84,6 +84,8 @@ struct config_list {
       "Name of the cluster, the same on all nodes.") \
     MAIN(cluster_listen, "cluster.listen", TEXT, "", 0, 255, "", RESTART, \
       "Address and port at which this node listens for the other nodes. If empty, the node uses its address in cluster.members. If that is a host name and not an IP address, the node listens on all interfaces, at the port of that address.") \
+    MAIN(cluster_allow_insecure, "cluster.allow_insecure", BOOL, false, 0, 1, "", RESTART, \
+      "Like auth.allow_insecure, but only for the connections between nodes: clients still need tokens. Only if nothing but the nodes can reach cluster.listen.") \
     MAIN(cluster_advertise, "cluster.advertise", TEXT, "", 0, 255, "", RESTART, \
       "Host and port at which the other nodes reach this node. Empty: its address in cluster.members.") \
     MAIN(cluster_members, "cluster.members", LIST, {0}, 0, 64, "", RESTART, \
@@ -140,7 +142,7 @@ struct config_list {
     NODE(disk_ballast_bytes, "storage.ballast_bytes", SIZE, 64 * CONFIG_MIB, 0, 64 * CONFIG_GIB, "", RESTART, \
       "Size of a file that only reserves disk space. The node removes it when the disk is full, because deleting messages needs space too. 0: none.") \
     HTTP(tokens_file, "auth.tokens_file", TEXT, "", 0, 4096, "", RESTART, \
-      "File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: the node serves only its own account and root.") \
+      "File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: a node on loopback serves only its own account and root, and any other takes the variable LETHE_TOKEN as its only token.") \
     MAIN(auth_allow_insecure, "auth.allow_insecure", BOOL, false, 0, 1, "", RESTART, \
       "Allow other accounts and other machines to connect as clients without access tokens, and as nodes without TLS. Only for trusted networks.") \
     MAIN(log_level, "log.level", CHOICE, "info", 0, 0, "error|warn|info|debug", RELOAD, \

@@ -334,14 +334,10 @@ static enum err check_tls_options(const struct config *config, struct why *why)
     return OK;
 }
 
-/* Warns if tokens may cross the network without TLS. */
-static void warn_of_unencrypted_tokens(struct config *config)
+/* Returns whether clients on other machines can reach the node. */
+static bool is_exposed(const struct config *config)
 {
-    bool is_exposed =
-        !is_loopback(config->listen) || (config->admin_listen[0] != '\0' && !is_loopback(config->admin_listen));
-    if (config->tokens_file[0] != '\0' && config->tls_certificate[0] == '\0' && is_exposed)
-        config_table_warn(config, "tokens are sent unencrypted: set 'http.tls', or use a proxy with TLS in front "
-                                  "of this node");
+    return !is_loopback(config->listen) || (config->admin_listen[0] != '\0' && !is_loopback(config->admin_listen));
 }
 
 enum err config_rules_check(struct config *config, struct why *why)
@@ -359,13 +355,16 @@ enum err config_rules_check(struct config *config, struct why *why)
     /* Each listening address that other machines can reach needs authentication: tokens for HTTP, and TLS between
      * nodes. */
     bool has_tokens = config->tokens_file[0] != '\0';
+    if (has_tokens || !is_exposed(config))
+        config->only_token = NULL; /* the variable is then meant for lethectl */
+    has_tokens = has_tokens || config->only_token != NULL;
+    const char *tokens = "'auth.tokens_file' or the variable LETHE_TOKEN";
     bool has_cluster_tls = config->cluster_tls_certificate[0] != '\0';
     if (err == OK)
-        err = check_authenticated(config, CONFIG_OPTION_listen, config->listen, has_tokens, "'auth.tokens_file'", why);
+        err = check_authenticated(config, CONFIG_OPTION_listen, config->listen, has_tokens, tokens, why);
     if (err == OK && config->admin_listen[0] != '\0')
-        err = check_authenticated(config, CONFIG_OPTION_admin_listen, config->admin_listen, has_tokens,
-                                  "'auth.tokens_file'", why);
-    if (err == OK && config->members_count > 0) /* without members, this node runs alone */
+        err = check_authenticated(config, CONFIG_OPTION_admin_listen, config->admin_listen, has_tokens, tokens, why);
+    if (err == OK && config->members_count > 0 && !config->cluster_allow_insecure) /* a single node has no peers */
         err = check_authenticated(config, CONFIG_OPTION_cluster_listen, config->cluster_listen, has_cluster_tls,
                                   "'cluster.tls'", why);
 
@@ -378,7 +377,9 @@ enum err config_rules_check(struct config *config, struct why *why)
                       " bytes, but must be at least 8MiB, or 0 for a quarter of the memory",
                       config->memory_bytes);
 
-    warn_of_unencrypted_tokens(config);
+    if (has_tokens && config->tls_certificate[0] == '\0' && is_exposed(config))
+        config_table_warn(config, "tokens are sent unencrypted: set 'http.tls', or use a proxy with TLS in front "
+                                  "of this node");
 
     if (err == OK && config->max_message_bytes > config->max_body_bytes)
         err = why_set(why, ERR_BAD_CONFIG,

@@ -19,6 +19,7 @@ struct http_config_value {
 struct http_options {
     /* One field for each HTTP option of config/options.h. Port 0 in an address selects a free port. */
     CONFIG_TABLE(CONFIG_SKIP, CONFIG_FIELD, CONFIG_SKIP)
+    const char *only_token;     /* without tokens_file: the secret of one token with all roles, or NULL */
     bool trusts_network;        /* without tokens, serve everyone, and not only the own account and root */
     uint32_t read_threads_max;  /* limit on the disk-read threads; at least 1 */
     uint32_t header_timeout_ms; /* limit from the first byte of a request to its last header */

@@ -21,6 +21,7 @@ struct accounts {
     int diag_fd; /* owned; -1: there is no sock_diag */
     uint32_t last_request;
     uid_t own;
+    uid_t starter;        /* who has started this process as root with sudo; otherwise root */
     bool is_own_distinct; /* see is_distinct */
 };
 
@@ -61,11 +62,24 @@ static bool is_distinct(uid_t id)
     return have_all_ids || id != read_number("/proc/sys/kernel/overflowuid", 0, USUAL_OVERFLOW_ID);
 }
 
+/* Returns the account that has become root with sudo, or 0. Whoever can set SUDO_UID for a process of root controls that
+ * process anyway. */
+static uid_t find_starter(void)
+{
+    const char *text = getenv("SUDO_UID");
+    if (geteuid() != 0 || text == NULL)
+        return 0;
+    char *end = NULL;
+    unsigned long id = strtoul(text, &end, 10);
+    return *end == '\0' && id < UINT32_MAX && is_distinct((uid_t)id) ? (uid_t)id : 0;
+}
+
 struct accounts *accounts_new(void)
 {
     struct accounts *accounts = alloc_zero(sizeof(*accounts));
     accounts->diag_fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
     accounts->own = geteuid();
+    accounts->starter = find_starter();
     accounts->is_own_distinct = is_distinct(accounts->own);
     return accounts;
 }
@@ -196,5 +210,5 @@ enum account accounts_find_peer(struct accounts *accounts, int fd)
         return ACCOUNT_GONE;
     if (found.owner == accounts->own)
         return accounts->is_own_distinct ? ACCOUNT_TRUSTED : ACCOUNT_UNKNOWN;
-    return found.owner == 0 ? ACCOUNT_TRUSTED : ACCOUNT_OTHER;
+    return found.owner == 0 || found.owner == accounts->starter ? ACCOUNT_TRUSTED : ACCOUNT_OTHER;
 }

@@ -10,7 +10,7 @@ enum account {
     ACCOUNT_UNKNOWN,
     ACCOUNT_GONE, /* no process has the other end open: it was closed or reset, or is not accepted yet */
     ACCOUNT_OTHER,
-    ACCOUNT_TRUSTED /* the account of this process, or root */
+    ACCOUNT_TRUSTED /* the account of this process, root, or the account that has started it as root with sudo */
 };
 
 struct accounts;

@@ -8,5 +8,6 @@ rule_files:
 
 scrape_configs:
   - job_name: lethe # used by the alerts
+    authorization: {credentials_file: /tmp/lethe.token}
     static_configs:
       - targets: ["http-1:5001", "http-2:5001", "http-3:5001"]

@@ -194,8 +194,8 @@ struct restart_wait {
  * them. So only an admin gets the reason. */
 static void reply_cannot_restart(struct request *req, const struct why *reason)
 {
-    bool has_tokens_file = req->http->access->path != NULL;
-    bool is_admin = has_tokens_file ? (access_token_roles(req) & ROLE_ADMIN) != 0 : access_is_open_to(req);
+    bool is_admin =
+        req->http->access->has_tokens ? (access_token_roles(req) & ROLE_ADMIN) != 0 : access_is_open_to(req);
     struct why why;
     why_set(&why, ERR_CONFLICT, "this node could not start again: %s", is_admin ? reason->text : "see its log");
     reply_problem(req, ERR_CONFLICT, &why);

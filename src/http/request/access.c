@@ -16,12 +16,15 @@
 #include "sys/log.h"
 #include "wire/level.h"
 
-enum err access_init(struct access *access, const char *path, struct why *why)
+enum err access_init(struct access *access, const char *path, const char *secret, struct why *why)
 {
     mutex_init(&access->lock);
     access->tokens = NULL;
     access->path = path != NULL && path[0] != '\0' ? alloc_string(path) : NULL;
-    return access->path == NULL ? OK : tokens_load(access->path, &access->tokens, why);
+    access->has_tokens = access->path != NULL || secret != NULL;
+    if (access->path != NULL)
+        return tokens_load(access->path, &access->tokens, why);
+    return secret == NULL ? OK : tokens_of_secret(secret, &access->tokens, why);
 }
 
 void access_done(struct access *access)
@@ -149,7 +152,7 @@ static bool is_on_wrong_listener(const struct request *req, unsigned required)
 
 bool access_is_open_to(const struct request *req)
 {
-    return req->http->access->path == NULL && exchange_of(req)->account == ACCOUNT_TRUSTED;
+    return !req->http->access->has_tokens && exchange_of(req)->account == ACCOUNT_TRUSTED;
 }
 
 static enum err refuse_account(const struct request *req, struct why *why)
@@ -169,8 +172,11 @@ static enum err check_caller(struct request *req, unsigned required, struct why 
 
     if (access_is_open_to(req) || (required & ACCESS_OPEN) != 0)
         return OK;
-    if (req->http->access->path == NULL)
-        return refuse_account(req, why);
+    if (!req->http->access->has_tokens) {
+        /* The metrics have no names, so a Prometheus of this machine may read them under its own account. */
+        bool may_read_metrics = (required & ROLE_METRICS) != 0 && exchange_of(req)->account == ACCOUNT_OTHER;
+        return may_read_metrics ? OK : refuse_account(req, why);
+    }
 
     const char *header = req->headers.authorization;
     if (header == NULL || req->headers.has_two_authorizations || !authenticate_caller(req, token_of_header(header)))

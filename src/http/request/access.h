@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Authentication and authorization. The route table states which roles allow a route, and where the route names its
- * channel. Without a tokens file, a trusted account may do everything. Thread: the request's. */
+ * channel. Without tokens, a trusted account may do everything. Thread: the request's. */
 #ifndef HTTP_ACCESS_H
 #define HTTP_ACCESS_H
 
@@ -24,7 +24,8 @@ enum {
 /* The tokens in use. */
 struct access {
     struct mutex lock;
-    struct tokens *tokens; /* owned, protected by lock; NULL: no tokens file */
+    struct tokens *tokens; /* owned, protected by lock; NULL unless has_tokens */
+    bool has_tokens;       /* never changes */
     char *path;            /* owned; NULL: no tokens file */
     atomic_uint version;   /* counts replacements of tokens */
     /* For the access log's rate limit: the current second, the lines in that second, and the lines that were skipped
@@ -32,8 +33,8 @@ struct access {
     atomic_uint_fast64_t line_second, lines, lines_left_out;
 };
 
-/* Loads the tokens file; path may be NULL. Call access_done even after an error. */
-MUST_USE enum err access_init(struct access *access, const char *path, struct why *why);
+/* Loads the tokens file, or else makes `secret` the only token. Both may be NULL. Call access_done even after an error. */
+MUST_USE enum err access_init(struct access *access, const char *path, const char *secret, struct why *why);
 void access_done(struct access *access);
 /* Reads the tokens file again. After an error, the tokens in use stay. Thread: any */
 MUST_USE enum err access_reload(struct access *access, struct why *why);
@@ -61,10 +62,10 @@ void access_set_token_prefix(const struct request *req, struct selection *select
 /* Sets the field `operator` of a delete to the name of the caller's token, if there is one. A name in the request
  * cannot be trusted, so it only follows that of the token: "ops:maria". It is cut if both do not fit. Call this once. */
 void access_set_operator(struct request *req, struct delete_origin *origin);
-/* Returns the roles of the request's token, whatever the route; 0 if it has no valid token. The node must have a tokens
- * file. */
+/* Returns the roles of the request's token, whatever the route; 0 if it has no valid token. The node must have
+ * tokens. */
 unsigned access_token_roles(struct request *req);
-/* Returns whether the caller may do everything without a token: the node has no tokens file, and trusts the caller's
+/* Returns whether the caller may do everything without a token: the node has no tokens, and trusts the caller's
  * account. */
 bool access_is_open_to(const struct request *req);
 /* Returns whether the caller has this role for all channels. */

@@ -397,6 +397,16 @@ enum err tokens_load(const char *path, struct tokens **ret_tokens, struct why *w
     return err;
 }
 
+enum err tokens_of_secret(const char *secret, struct tokens **ret_tokens, struct why *why)
+{
+    struct buf line = BUF_INIT;
+    enum err err = token_make_line("admin", "read,write,delete,admin,metrics", bytes_of_string(secret), &line, why);
+    if (err == OK)
+        err = tokens_parse(/* path */ "", buf_bytes(&line), ret_tokens, why);
+    buf_done(&line);
+    return err;
+}
+
 void tokens_free(struct tokens *tokens)
 {
     if (tokens == NULL)

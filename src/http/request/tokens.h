@@ -70,6 +70,9 @@ MUST_USE enum err tokens_load(const char *path, struct tokens **ret_tokens, stru
 /* Parses the text of a tokens file. The caller frees *ret_tokens with tokens_free. path is only used in errors.
  * Errors: ERR_BAD_CONFIG  a line is invalid, or there is no token */
 MUST_USE enum err tokens_parse(const char *path, struct bytes text, struct tokens **ret_tokens, struct why *why);
+/* Makes a set with one token, "admin", which has all roles and this secret. The caller frees it with tokens_free.
+ * Errors: ERR_BAD_PARAMETER  as token_make_line */
+MUST_USE enum err tokens_of_secret(const char *secret, struct tokens **ret_tokens, struct why *why);
 void tokens_free(struct tokens *tokens); /* tokens may be NULL */
 uint32_t tokens_count(const struct tokens *tokens);
 

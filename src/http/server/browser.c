@@ -100,7 +100,7 @@ enum err browser_check(const struct http *http, const struct request *req, struc
     const struct request_headers *headers = &req->headers;
 
     /* OPTIONS requests (which have no route), health checks and static files (ACCESS_ANY_HOST) are harmless. */
-    if (http->access.path != NULL || req->route == NULL || (req->route->access & ACCESS_ANY_HOST) != 0)
+    if (http->access.has_tokens || req->route == NULL || (req->route->access & ACCESS_ANY_HOST) != 0)
         return OK;
 
     if (!is_known_host(http, headers->host))

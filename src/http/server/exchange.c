@@ -226,12 +226,11 @@ static enum caller_kind classify_caller(struct request *req)
 {
     const unsigned operator_roles = ROLE_ADMIN | ROLE_METRICS;
     unsigned roles = 0;
-    bool has_tokens_file = req->http->access->path != NULL;
-    if (has_tokens_file) {
+    if (req->http->access->has_tokens) {
         /* A caller without a valid token gets no roles. */
         roles = access_token_roles(req);
     } else if (req->route != NULL && access_is_open_to(req)) {
-        /* Without a tokens file, the node cannot tell its callers apart. Assume that the caller has the roles that the
+        /* Without tokens, the node cannot tell its callers apart. Assume that the caller has the roles that the
          * route requires. But a request that asks to wait counts as a client's, because it would occupy the operators'
          * reserve for long. */
         roles = req->route->access & ROLES_ALL;

@@ -131,6 +131,7 @@ static struct http *new_http(const struct http_options *options, struct node *no
     http->shared.options.cors_origins = (struct config_list){0};
     /* http_start passes these paths to access_init and tls_open, which keep their own copies. */
     http->shared.options.tokens_file = NULL;
+    http->shared.options.only_token = NULL;
     http->shared.options.tls_certificate = http->shared.options.tls_key = NULL;
     return http;
 }
@@ -144,8 +145,8 @@ enum err http_start(const struct http_options *options, struct node *node, struc
 
     struct http *http = new_http(options, node);
     atomic_store(&http->shared.connection_limit, listen_raise_file_limit(options->max_connections));
-    enum err err = access_init(&http->access, options->tokens_file, why);
-    if (http->access.path == NULL && !options->trusts_network)
+    enum err err = access_init(&http->access, options->tokens_file, options->only_token, why);
+    if (!http->access.has_tokens && !options->trusts_network)
         http->accounts = accounts_new();
     if (err == OK && http->shared.has_tls)
         err = tls_open(options->tls_certificate, options->tls_key, &http->tls, why);

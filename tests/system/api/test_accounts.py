@@ -2,11 +2,12 @@
 """Other accounts of the machine: without tokens they are no clients, and without TLS no nodes."""
 import contextlib
 import os
+import secrets
 import shutil
 import socket
 import tempfile
 
-from tests.lib import LETHED, PATIENCE, Cluster, Daemon, Skip, check, equal, wait_until
+from tests.lib import LETHED, PATIENCE, Cluster, Daemon, Skip, check, equal, run, wait_until
 
 from .contract import concrete
 from .lib import Client
@@ -14,7 +15,7 @@ from .test_access import Guarded
 
 OTHER = 12345
 MESSAGE = "/v1/channels/2/room/messages/1"
-OPEN_PATHS = {"/livez", "/readyz", "/health", "/version", "/openapi.json", "/", "/ui", "/ui/", "/ui/{file}"}
+OPEN_PATHS = {"/livez", "/readyz", "/health", "/version", "/openapi.json", "/", "/ui", "/ui/", "/ui/{file}", "/metrics"}
 
 
 def require_other_account():
@@ -53,6 +54,54 @@ def test_another_account_gets_only_the_open_routes(_daemon):
         equal(daemon.ask("GET", MESSAGE, expect=200).json["payload"], "private")
 
 
+def test_another_account_reads_metrics_without_names(_daemon):
+    require_other_account()
+    with Daemon("--node-name=secret-node", "--cluster-name=secret-cluster") as daemon:
+        room = "/v1/channels/2/secret-room"
+        for method, target, body in (
+            ("POST", room + "/messages", {"payload": "secret", "from_uid": "secret-user", "client_msg_no": "secret"}),
+            ("PUT", "/v1/consumers/secret-consumer", {}),
+            ("PUT", "/v1/retention/secret-rule", {"channel_prefix": "secret", "max_age": "30d"}),
+            ("DELETE", room + "/messages/1?reason=secret&operator=secret", None),
+            ("POST", "/v1/messages:delete", {"from_uid": "secret-user", "erase": True}),
+            ("PUT", "/v1/admin/holds/secret-hold", {"channel_prefix": "secret", "reason": "secret"}),
+        ):
+            reply = daemon.ask(method, target, body)
+            check(reply.status < 300, reply)
+        daemon.ask("GET", "/secret-path", expect=404)
+        metrics = ask_as_other(daemon, "GET", "/metrics", expect=200).body.decode()
+        check("lethe_message_delete_total" in metrics, metrics)
+        equal([line for line in metrics.splitlines() if "secret" in line], [], "metrics with names")
+        ask_as_other(daemon, "GET", "/metrics", {"Host": "rebound.example.org"}, expect=403)
+
+
+def test_sudo_serves_the_user_who_typed_it(_daemon):
+    require_other_account()
+    for starter, status in (OTHER, 200), (OTHER + 1, 403), (f"{OTHER}x", 403), (OTHER + 2**32, 403):
+        with Daemon() as daemon:
+            daemon.stop()
+            daemon.start(["env", f"SUDO_UID={starter}"]).wait_ready()
+            ask_as_other(daemon, "GET", "/v1/channels", expect=status)
+
+
+def test_a_reachable_node_takes_its_token_from_the_environment(_daemon):
+    token = secrets.token_hex(16)
+    with Daemon() as daemon:
+        daemon.stop()
+        daemon.start(["env", f"LETHE_TOKEN={token}"], [f"--http-listen=0.0.0.0:{daemon.port}"]).wait_ready()
+        for path in "/v1/channels", "/metrics", "/v1/admin/config":
+            daemon.ask("GET", path, expect=401)
+            daemon.ask("GET", path, headers={"Authorization": f"Bearer x{token}"}, expect=401)
+            reply = daemon.ask("GET", path, headers={"Authorization": f"Bearer {token}"}, expect=200)
+            check(token.encode() not in reply.body, reply)
+        check(token not in daemon.log_text(), daemon.log_text())
+
+    for bad in "", "too-short", "long enough but with spaces":
+        words = [LETHED, "--check-config", "--http-listen=0.0.0.0:5001", "--cluster-allow-insecure"]
+        code, _, error = run(words, may_fail=True, LETHE_TOKEN=bad)
+        check(code != 0 and "LETHE_TOKEN" in error, error)
+
+
 def test_a_closed_connection_is_not_one_of_root(_daemon):
     """The kernel reports root as the owner of a socket that no process has open."""
     require_other_account()
@@ -70,8 +119,11 @@ def test_a_token_or_a_trusted_network_lets_another_account_in(_daemon):
     require_other_account()
     with Daemon("--auth-allow-insecure") as daemon:
         ask_as_other(daemon, "GET", "/v1/channels", expect=200)
+    with Daemon("--cluster-allow-insecure") as daemon:
+        ask_as_other(daemon, "GET", "/v1/channels", expect=403)
     with Guarded() as it:
         ask_as_other(it.daemon, "GET", "/v1/channels", expect=401)
+        ask_as_other(it.daemon, "GET", "/metrics", expect=401)
         ask_as_other(it.daemon, "GET", "/v1/channels", {"Authorization": "Bearer " + it.tokens["app"]}, expect=200)
 
 

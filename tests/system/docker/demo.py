@@ -5,7 +5,7 @@ import os
 import sys
 
 from tests.lib import PATIENCE, ROOT, Runner, ask, check, free_port, retry, run
-from tests.system.guides.readme import DOCKER_SERVER
+from tests.system.guides.readme import DOCKER_SERVER, run_blocks
 
 from .engine import need_engine
 
@@ -20,7 +20,9 @@ def the_server_runs(base):
     )
     try:
         run(["sh", "-ec", script.replace("127.0.0.1:5001:", f"127.0.0.1:{port}:")], 1800, cwd=ROOT)
-        retry(lambda: ask(port, "POST", "/v1/channels/2/a/messages", {"payload": "x"}, expect=201), PATIENCE, "a send")
+        retry(lambda: ask(port, "GET", "/readyz", expect=200), PATIENCE, "it is ready")
+        ask(port, "POST", "/v1/channels/2/a/messages", {"payload": "x"}, expect=401)
+        run_blocks(port, run(["docker", "exec", name, "printenv", "LETHE_TOKEN"])[1].strip())
     finally:
         run(["docker", "rm", "--force", "--volumes", name], may_fail=True)
         run(["docker", "rmi", name], may_fail=True)

@@ -3,10 +3,11 @@
 After each step all nodes must have the same messages and digests. Then it runs the tests of pods.py.
 
   python3 -m tests.system.docker.run [--remove-image] [--base NAME] [--project NAME] [--image NAME]
-      [--only compose|pods]
+      [--only compose|pods] [WORD ...]
 
 scripts/base-image creates the base image (default: lethe-base:trixie) if it is missing. COMPOSE is the compose
 command. Without a container engine the tests are skipped. After a failure the remaining tests are not run.
+Words select the tests of Compose by name. Those from starts_in_any_order on need that one.
 """
 import argparse
 import contextlib
@@ -14,6 +15,7 @@ import json
 import os
 import pathlib
 import re
+import secrets
 import shutil
 import signal
 import sys
@@ -35,7 +37,7 @@ IMAGE_MAX_BYTES = 280 * 1000 * 1000
 CHANNELS = [f"room/{n}" for n in range(12)]
 PROOF_FILES = ["4712.json", "4712.json.salt", "keys.txt"]
 SCENARIO = "conf/compose/scenario.md"
-SCENARIO_TOOLS = ("curl", "awk", "grep", "sed", "seq", "sleep", "tail")  # all that it needs besides Docker
+SCENARIO_TOOLS = ("curl", "awk", "grep", "openssl", "sed", "seq", "sleep", "tail")  # all that it needs besides Docker
 SEND_SECRET = "ctl send 2/erased secret --from-uid ann\n"
 
 
@@ -83,6 +85,7 @@ class Set:
         self.prometheus_port, self.grafana_port = first + len(NODES), first + len(NODES) + 1
         self.environment.update(PROMETHEUS_PORT=str(self.prometheus_port), GRAFANA_PORT=str(self.grafana_port))
         self.environment.update({f"LETHE_PORT{n}": str(port) for n, port in self.ports.items()})
+        self.token = self.environment["LETHE_TOKEN"] = secrets.token_hex(16)
         self.sent = {channel: [] for channel in CHANNELS}  # (seq, payload) as acknowledged
         self.deleted = {channel: set() for channel in CHANNELS}
 
@@ -115,9 +118,10 @@ class Set:
 
             def sh(script, **environment):
                 script = f'umask 077; cd "{folder}"\n{self.adapt(script)}'
-                return command(["sh", "-ec", script], 300, **self.environment, **environment)[1]
+                return command(["sh", "-ec", "unset LETHE_TOKEN; " + script], 300, **self.environment, **environment)[1]
 
-            sh(first_commands()[0])
+            sh("umask 022\n" + first_commands()[0])
+            equal((folder / ".env").stat().st_mode & 0o777, 0o600, "the mode of the file with the token")
             try:
                 yield sh
             finally:
@@ -146,7 +150,7 @@ class Set:
         )
 
     def bench_flags(self):
-        return ["--target", ",".join(f"127.0.0.1:{port}" for port in self.ports.values())]
+        return ["--target", ",".join(f"127.0.0.1:{port}" for port in self.ports.values()), "--token", self.token]
 
     def container(self, node):
         # By labels, because Compose v2 does not list stopped containers.
@@ -167,9 +171,10 @@ class Set:
     def health(self, node):
         return self.inspect(node, "{{.State.Health.Status}}")
 
-    def call(self, node, method, path, body=None, seconds=15):
+    def call(self, node, method, path, body=None, seconds=15, token=None):
         """(status, parsed JSON or text)"""
-        reply = ask(self.ports[node], method, path, body, {"Accept": "application/json"}, timeout=seconds)
+        headers = {"Accept": "application/json", "Authorization": f"Bearer {token or self.token}"}
+        reply = ask(self.ports[node], method, path, body, headers, timeout=seconds)
         return reply.status, reply.json if "json" in reply.type else reply.body.decode()
 
     def is_ready(self, node):
@@ -319,11 +324,13 @@ def image_is_sane(one):
 
 
 def refuses_to_be_open(one):
-    """a single container refuses non-loopback addresses without authentication"""
+    """neither a single container nor Compose starts without a token"""
     code, text = command(
         ["docker", "run", "--rm", "-e", "LETHE_HTTP_LISTEN=0.0.0.0:5001", one.image], 60, may_fail=True
     )
-    check(code != 0 and "allow_insecure" in text, f"exited with {code}: {text}")
+    check(code != 0 and "LETHE_TOKEN" in text, f"exited with {code}: {text}")
+    text = one.sh("! docker compose up -d --no-build", LETHE_TOKEN="")
+    check("LETHE_TOKEN" in text and "random secret" in text, text)
 
 
 def runs_read_only(one):
@@ -379,6 +386,10 @@ def plays_the_scenario(one):
     equal(docker("volume", "ls", "-q", "--filter", f"name={one.project}_"), "", "the volumes that are left")
 
 
+def token_of(clone):
+    return clone('. ./.env; echo "$LETHE_TOKEN"')
+
+
 def clones_keep_apart(one):
     """the first commands of README.md; a second clone does not see the cluster, and its `down -v` leaves the data"""
     with one.clone() as first, one.clone() as second:
@@ -390,19 +401,26 @@ def clones_keep_apart(one):
         one.wait_ready(NODES)
         first(commands_of("Trying a network failure"))
         one.wait_ready(NODES)
-        equal(retry(lambda: one.messages(1, "room-1", "linearizable"), PATIENCE, "a read"), [(1, "hello")], "messages")
+        path, own, other = one.path("room-1", "/messages"), token_of(first), token_of(second)
+        page = retry(lambda: one.call(1, "GET", path, token=own)[1].get("messages"), PATIENCE, "a read")
+        equal([(message["message_seq"], message["payload"]) for message in page], [(1, "hello")], "messages")
+        for node in NODES:
+            ask(one.ports[node], "GET", path, expect=401)
+            equal(one.call(node, "GET", path, token=other)[0], 401, "the status with the token of the second clone")
 
 
 def requires_tokens(one):
     """the commands of README.md for tokens; if a node cannot read the file, it names its user"""
     with one.clone() as sh:
-        sh(commands_of("Tokens").replace(">>auth/tokens", ">>auth/tokens 2>printed"))
+        sh(commands_of("Tokens").replace("delete >>auth/tokens", "delete >>auth/tokens 2>printed"))
         secret = sh("tail -n 1 printed")
         one.wait_ready(NODES)
         for node in NODES:
-            equal(one.call(node, "GET", "/v1/cluster")[0], 401, f"the status of node {node} without a token")
-        for words in ("run --rm -T lethectl", "exec -T -e LETHE_TOKEN node1 lethectl"):
-            text = sh(f"docker compose {words} status", LETHE_TOKEN=secret)
+            ask(one.ports[node], "GET", "/v1/cluster", expect=401)
+            equal(one.call(node, "GET", "/v1/cluster", token=secret)[0], 200, "the status with the new token")
+            equal(one.call(node, "GET", "/v1/admin/config", token=secret)[0], 403, "the status beyond its roles")
+        for words in ("run --rm -T lethectl", "exec -T node1 lethectl"):
+            text = sh(f"docker compose {words} status")
             check("All 3 nodes are healthy" in text, text)
         text = sh("chmod 600 auth/tokens; ! docker compose run --rm -T node1")
         check("'/auth/tokens' as user 10001: Permission denied" in text, text)
@@ -743,7 +761,7 @@ def single_container_erases(one):
     function = re.search(r"ctl\(\) \{ docker run .*\n", readme())[0]
     function = function.replace("container:lethe", f"container:{name}").replace(' lethe "$@"', f' {one.image} "$@"')
     options = re.search(r"--stop-timeout \d+ \\\n(.*) lethe\n", readme())[1].split()
-    docker("run", "-d", "--name", name, *options, one.image)
+    command(["docker", "run", "-d", "--name", name, *options, one.image], LETHE_TOKEN=one.token)
     retry(lambda: docker("exec", name, "lethectl", "health", "--ready") or True, PATIENCE, "it is ready")
     docker("exec", name, "lethectl", "send", "2/room", "secret", "--from-uid", "ann")
     with folder_for_proofs() as (folder, _, as_owner):
@@ -857,10 +875,12 @@ def main():
     )
     parser.add_argument("--image", help="test this image instead of building one")
     parser.add_argument("--only", choices=("compose", "pods"))
+    parser.add_argument("words", nargs="*")
     options = parser.parse_args()
     first = [] if options.image else [image_builds]
     options.image = options.image or "lethe:" + options.project.removeprefix("lethe-")
-    tests = first + (TESTS if options.only != "pods" else [])
+    chosen = [test for test in TESTS if not options.words or any(word in test.__name__ for word in options.words)]
+    tests = first + (chosen if options.only != "pods" else [])
     code = run_in_turn(tests, options, Set) if tests else 0
     if code == 0 and options.only != "compose":
         code = run_in_turn(pods.TESTS, options, lambda _: pods.Pods(options.project + "-pods", options.image))

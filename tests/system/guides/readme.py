@@ -17,8 +17,8 @@ from .run import faults_by_section, read_page, run_script
 
 PAGE = pathlib.Path(ROOT, "README.md").read_text(encoding="utf-8")
 DOCKER_SERVER = (
-    "docker build -t lethe . && docker run -d --name lethe -p 127.0.0.1:5001:5001"
-    " -e LETHE_HTTP_LISTEN=0.0.0.0:5001 -e LETHE_AUTH_ALLOW_INSECURE=true lethe"
+    "export LETHE_TOKEN=$(openssl rand -hex 16) && docker build -t lethe . && docker run -d --name lethe"
+    " -p 127.0.0.1:5001:5001 -e LETHE_HTTP_LISTEN=0.0.0.0:5001 -e LETHE_TOKEN lethe"
 )
 RUN_HERE = {"make run", "make assistant", "make chat"}
 # {command: (the file that runs it, a pattern for the place)}
@@ -81,9 +81,9 @@ def check_page(port):
     check("text/html" in reply.type, f"the page is {reply.type}")
 
 
-def run_blocks(port):
+def run_blocks(port, token=""):
     ((_, steps),) = read_page(PAGE)
-    environment = os.environ | {"LETHE_SERVER": f"http://localhost:{port}"}
+    environment = os.environ | {"LETHE_SERVER": f"http://localhost:{port}"} | ({"LETHE_TOKEN": token} if token else {})
     with tempfile.TemporaryDirectory(prefix="lethe-readme-") as folder:
         results = run_script(steps, folder, environment, lambda text: text.replace(":5001", f":{port}"))
     faults = [fault for section in faults_by_section("README.md", results).values() for fault in section]

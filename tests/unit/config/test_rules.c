@@ -87,6 +87,25 @@ START_TEST(test_the_host_name_is_the_default_name)
 }
 END_TEST
 
+START_TEST(test_the_token_of_the_environment)
+{
+    char *const *environment = WORDS("LETHE_TOKEN=secret");
+    struct load load = load_with(NULL, environment, WORDS("--http-listen", "0.0.0.0:1"));
+    ck_assert_int_eq(load.err, OK);
+    ck_assert_pstr_eq(load.config.only_token, "secret");
+    config_done(&load.config);
+
+    /* Here it is meant for lethectl, and may have few roles. */
+    char *const *flags[] = {NULL, WORDS("--http-listen", "0.0.0.0:1", "--auth-tokens-file", "tokens")};
+    for (size_t i = 0; i < ARRAY_LEN(flags); i++) {
+        load = load_with(NULL, environment, flags[i]);
+        ck_assert_int_eq(load.err, OK);
+        ck_assert_ptr_null(load.config.only_token);
+        config_done(&load.config);
+    }
+}
+END_TEST
+
 START_TEST(test_exposure_without_authentication)
 {
     static const char *const open[] = {"0.0.0.0:5001", "10.0.0.1:5001", "[::]:5001", "host:5001", "127.example.com:1"};
@@ -245,5 +264,6 @@ Suite *suite_rules(void)
 {
     return UNIT_SUITE("rules", 10, test_members, test_derived_addresses, test_bad_members,
                       test_the_host_name_is_the_default_name, test_exposure_without_authentication, test_addresses,
-                      test_log_modules, test_cors_origins, test_exchange, test_metrics_prefix);
+                      test_log_modules, test_cors_origins, test_exchange, test_metrics_prefix,
+                      test_the_token_of_the_environment);
 }
