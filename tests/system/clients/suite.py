@@ -193,16 +193,17 @@ def test_only_a_node_says_what_exists(nodes, call):
 
     with serving(Misrouted) as port, contextlib.ExitStack() as stack:
         stack.callback(call.connect, nodes.servers())
-        call.connect([f"127.0.0.1:{port}/{n}" for n in range(2)], is_direct=False)
+        misrouted = [f"http://127.0.0.1:{port}/{n}" for n in range(2)]
+        call.connect(misrouted, is_direct=False)
         equal(call.error("message", room, 1), of_a_proxy)
-        call.connect([f"127.0.0.1:{port}/{n}" for n in range(2)] + [nodes.node(1).address], is_direct=False)
+        call.connect([*misrouted, nodes.node(1).address], is_direct=False)
         equal(call("message", room, 1)["payload"], 1)
 
 
 def test_an_untrusted_address_is_tried_once(nodes, call):
     if call.name == "chromium":  # a browser does not tell why a request has failed
         return
-    room, handshakes = f"2/untrusted-{call.name}", []
+    handshakes, visits = [], []
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.sni_callback = lambda *_: handshakes.append(1)
     with self_signed() as files:
@@ -213,7 +214,13 @@ def test_an_untrusted_address_is_tried_once(nodes, call):
             with contextlib.suppress(OSError):
                 tls.wrap_socket(self.connection, server_side=True).close()
 
-    with serving(Untrusted) as port, contextlib.ExitStack() as stack:
+    class DownAtFirst(Untrusted):
+        def handle(self):
+            visits.append(1)
+            if len(visits) > 1:
+                super().handle()
+
+    with serving(Untrusted) as port, serving(DownAtFirst) as other_port, contextlib.ExitStack() as stack:
         stack.callback(call.connect, nodes.servers())
         untrusted = [f"https://127.0.0.1:{port}/{n}" for n in range(2)]
         for options in call.transports():
@@ -222,8 +229,9 @@ def test_an_untrusted_address_is_tried_once(nodes, call):
             equal(call.error("request", "POST", "/v1/any"), ["Unavailable", "tls_untrusted"], options)
             check("cert" in call.last["problem"]["detail"].lower(), call.last["problem"])
             equal(len(handshakes), 2, options)
-        call.connect([*untrusted, nodes.node(1).address], is_direct=False)
-        equal(call("send", room, "a", from_uid="ann")["message_seq"], 1)
+        call.connect([*untrusted, f"https://127.0.0.1:{other_port}"], is_direct=False)
+        equal(call.error("message", "2/any", 1), ["Unavailable", "tls_untrusted"])
+        check(len(visits) > 1, "the call has ended while an address could still have served it")
 
 
 def test_a_large_body_waits_for_the_check_of_its_token(nodes, call):
