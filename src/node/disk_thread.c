@@ -399,6 +399,8 @@ static enum err write_batch(struct node_disk_batch *batch, struct why *why)
      * more steps remain. */
     if (err == OK && (write->renews_log || write->continues_renewal))
         err = store_renew_log(node->store, write->renews_log, &write->continues_renewal, why);
+    else if (err == OK)
+        write->continues_renewal = store_is_renewing_log(node->store);
     return err;
 }
 

@@ -121,6 +121,8 @@ struct raftlog {
     uint32_t renew_through; /* a renewal (raftlog_renew) deletes, and never reuses, the files up to this generation */
     uint64_t renewed_bytes; /* bytes that the last renewal has written so far */
     bool is_renewal_paused; /* the renewal has paused, and needs raftlog_continue_renewal */
+    uint64_t deleted_bytes; /* of the files that the present holder of write_lock has deleted */
+    bool is_removal_paused; /* more files are unneeded than one write may delete */
     bool is_sealed;         /* the last segment is complete, so the next write begins a new one */
     struct segment spare;   /* the file for the next segment; spare.file is NULL if there is none */
     struct buf strays;      /* owned; the numbers (uint32_t) of files that are not part of the log */

@@ -499,23 +499,39 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     return err;
 }
 
-/* Removes the oldest segments while they have no entries. Deletes their files, except one that can serve as the
- * spare. The records that removed or moved their entries must be durable. */
+/* Takes write_lock for work that may delete files. */
+static void lock_for_writing(struct raftlog *log)
+{
+    mutex_lock(&log->write_lock);
+    log->deleted_bytes = 0;
+}
+
+/* Whether the holder of write_lock may delete another file. That takes time in proportion to the file's size, and all
+ * writes wait meanwhile. */
+static bool may_delete_more(const struct raftlog *log)
+{
+    return log->deleted_bytes < log->files->max_file_bytes;
+}
+
+/* Removes the oldest segments while they have no entries, as far as may_delete_more allows. Deletes their files,
+ * except one that can serve as the spare. The records that removed or moved their entries must be durable. */
 static enum err remove_unneeded_segments(struct raftlog *log, struct why *why)
 {
     static const uint8_t zero_header[SEGMENT_HEAD_BYTES];
     struct segment old;
     enum err err = OK;
-    while (err == OK && pop_unneeded_segment(log, &old)) {
+    while (err == OK && may_delete_more(log) && pop_unneeded_segment(log, &old)) {
         if (is_reusable(log, &old)) {
             log->spare = old; /* its header gets zeroed, so that raftlog_load ignores the file */
             err = log->files->ops->write(old.file, bytes_of(zero_header, sizeof(zero_header)), /* offset */ 0,
                                          /* sync */ true, why);
             continue;
         }
+        log->deleted_bytes += old.bytes;
         log->files->ops->close(old.file);
         err = log->files->ops->remove(log->files, old.number, why);
     }
+    log->is_removal_paused = !may_delete_more(log) && log->segments_count > 1 && log->segments[0].entries == 0;
     return err;
 }
 
@@ -606,7 +622,7 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
 enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sync, struct why *why)
 {
     assert(!log->read_only);
-    mutex_lock(&log->write_lock);
+    lock_for_writing(log);
     size_t len = batch->records.len;
     uint32_t count = batch->count;
     enum err err = write_locked(log, batch, sync, why);
@@ -915,7 +931,7 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
 
     /* Each ordinary write adds its size to the budget, and each move subtracts its own. So an idle log does not copy
      * the same entries again and again. */
-    mutex_lock(&log->write_lock);
+    lock_for_writing(log);
     if (log->segments_count > 1 && log->move_budget_bytes > 0)
         err = move_oldest(log, slot_number, slot_number + 1, &move, why);
     log->move_budget_bytes -= (int64_t)move.written_bytes;
@@ -927,8 +943,8 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
 
 /* Does one step of a renewal: moves the entries out of the oldest segments, and deletes their files. The renewal is
  * complete when all segments up to the generation log->renew_through are gone. There are two limits:
- * - One step handles at most RENEWED_FILES_MAX files, because it blocks all writes. It then sets
- *   log->is_renewal_paused, and raftlog_continue_renewal does the next step.
+ * - One step handles at most RENEWED_FILES_MAX files, and only one of the full size, because it blocks all writes. It
+ *   then sets log->is_renewal_paused, and raftlog_continue_renewal does the next step.
  * - The whole renewal gives up once its steps have copied max_bytes in total, or if the disk is full. The remaining old
  *   segments are left for the next renewal. */
 static enum err renew_step(struct raftlog *log, struct why *why)
@@ -945,7 +961,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
             break; /* all old segments are gone */
         if (oldest_generation == emptied_generation)
             break; /* just emptied, but not deleted yet (it may have readers); a later synced write deletes it */
-        if (files_count == RENEWED_FILES_MAX) {
+        if (files_count == RENEWED_FILES_MAX || !may_delete_more(log)) {
             log->is_renewal_paused = true;
             break;
         }
@@ -983,8 +999,12 @@ static enum err renew_locked(struct raftlog *log, struct why *why)
 
 enum err raftlog_continue_renewal(struct raftlog *log, struct why *why)
 {
-    mutex_lock(&log->write_lock);
-    enum err err = log->is_renewal_paused ? renew_step(log, why) : OK;
+    lock_for_writing(log);
+    enum err err = OK;
+    if (log->is_renewal_paused)
+        err = renew_step(log, why);
+    else if (log->is_removal_paused && log->durable == file_offset_of(last_segment(log)->generation, log->end))
+        err = remove_unneeded_segments(log, why); /* with unsynced records, the next synced write does it */
     mutex_unlock(&log->write_lock);
     return err;
 }
@@ -992,14 +1012,14 @@ enum err raftlog_continue_renewal(struct raftlog *log, struct why *why)
 bool raftlog_is_renewing(struct raftlog *log)
 {
     mutex_lock(&log->write_lock);
-    bool ret = log->is_renewal_paused;
+    bool ret = log->is_renewal_paused || log->is_removal_paused;
     mutex_unlock(&log->write_lock);
     return ret;
 }
 
 enum err raftlog_renew(struct raftlog *log, struct why *why)
 {
-    mutex_lock(&log->write_lock);
+    lock_for_writing(log);
     enum err err = renew_locked(log, why);
     mutex_unlock(&log->write_lock);
     return err;

@@ -89,8 +89,9 @@ MUST_USE enum err raftlog_move(struct raftlog *log, uint32_t slot, struct why *w
  * much as 16 files hold; call it again for the rest.
  * Errors: as raftlog_write. */
 MUST_USE enum err raftlog_renew(struct raftlog *log, struct why *why);
-/* A renewal pauses after it has read 16 files, so that other writes need not wait for all of them. Continue it until
- * raftlog_is_renewing returns false.
+/* No call deletes more than about one file of the full size, so that other writes need not wait for many. A renewal
+ * then pauses, and so does the removal of files that a write has emptied. Continue both until raftlog_is_renewing
+ * returns false.
  * Errors: as raftlog_write */
 MUST_USE enum err raftlog_continue_renewal(struct raftlog *log, struct why *why);
 bool raftlog_is_renewing(struct raftlog *log); /* waits for a write that is under way */

@@ -140,8 +140,13 @@ enum err store_move_log(struct store *store, uint32_t slot, struct why *why)
 enum err store_renew_log(struct store *store, bool begins, bool *ret_has_more, struct why *why)
 {
     enum err err = begins ? raftlog_renew(store->log, why) : raftlog_continue_renewal(store->log, why);
-    *ret_has_more = raftlog_is_renewing(store->log);
+    *ret_has_more = store_is_renewing_log(store);
     return err;
+}
+
+bool store_is_renewing_log(struct store *store)
+{
+    return raftlog_is_renewing(store->log);
 }
 
 void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *ret_newest)

@@ -69,6 +69,13 @@ static void write_all(struct fixture *f, bool sync)
     ck_assert_msg(err == OK, "%s", f->why.text);
 }
 
+/* Does what the node does in its next disk batches. */
+static void finish_steps(struct fixture *f)
+{
+    while (raftlog_is_renewing(f->log))
+        ck_assert_int_eq(raftlog_continue_renewal(f->log, &f->why), OK);
+}
+
 static void assert_bounds(struct fixture *f, uint32_t slot, uint64_t base, uint64_t last)
 {
     struct raftlog_bounds bounds;
@@ -461,6 +468,7 @@ START_TEST(files_without_entries_are_removed)
     ck_assert_uint_eq(raftlog_last_in_oldest_file(f.log, 0, bytes), 0);
     raftlog_put_base(&f.batch, 0, 1, 1);
     write_all(&f, true);
+    finish_steps(&f);
     ck_assert_uint_lt(raftlog_bytes(f.log), bytes / 2);
     ck_assert_uint_le(count_files(&f), 2); /* the last one, and one that is used again */
     for (uint64_t i = 601; i <= 900; i++) {
@@ -517,6 +525,7 @@ START_TEST(moved_entries_keep_no_old_file)
     }
     ck_assert_uint_gt(count_files(&f), 4);
     ck_assert_int_eq(raftlog_move(f.log, 0, &f.why), OK);
+    finish_steps(&f);
     ck_assert_uint_le(count_files(&f), 2);
     reopen(&f);
     raftlog_put_base(&f.batch, 0, 1, 3);
@@ -554,8 +563,10 @@ START_TEST(a_stuck_slot_does_not_make_the_log_grow)
     ck_assert_uint_lt(raftlog_bytes(f.log), 3 * STUCK * BYTES);
     uint32_t oldest, newest, before;
     raftlog_get_generations(f.log, &oldest, &before);
-    for (int i = 0; i < 30; i++)
+    for (int i = 0; i < 30; i++) {
         ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
+        finish_steps(&f);
+    }
     raftlog_get_generations(f.log, &oldest, &newest);
     ck_assert_uint_gt(oldest, before);
     ck_assert_uint_lt(raftlog_bytes(f.log), 2 * STUCK * BYTES);
@@ -785,6 +796,33 @@ START_TEST(a_renewal_of_many_files_has_steps)
 }
 END_TEST
 
+/* All writes wait while a file is deleted. */
+START_TEST(no_call_deletes_many_files)
+{
+    for (int renews = 0; renews <= 1; renews++) {
+        struct fixture f;
+        uint64_t last = 0;
+        begin(&f);
+        while (f.log->segments_count < 30) {
+            put(&f, 0, ++last, 1, 780);
+            write_all(&f, false);
+        }
+
+        raftlog_put_base(&f.batch, 0, last, 1);
+        for (int step = 0; step == 0 || raftlog_is_renewing(f.log); step++) {
+            uint64_t before = raftlog_bytes(f.log);
+            if (step == 0)
+                write_all(&f, true);
+            else
+                ck_assert_int_eq((step == 1 && renews ? raftlog_renew : raftlog_continue_renewal)(f.log, &f.why), OK);
+            ck_assert_uint_lt(before, raftlog_bytes(f.log) + 3ull * f.log->files->max_file_bytes); /* one is reused */
+        }
+        ck_assert_uint_eq(f.log->segments_count, 1);
+        end(&f);
+    }
+}
+END_TEST
+
 /* A new file begins with term and vote of all slots. If a power cut tears this write, the file is not used. */
 START_TEST(a_file_whose_first_write_is_torn_is_not_used)
 {
@@ -1004,7 +1042,7 @@ Suite *suite_log(void)
         zeros_are_written_ahead_of_short_writes_only, a_reused_file_is_as_old_as_its_bytes,
         the_index_follows_the_number_of_entries, a_file_of_a_newer_version_is_refused, a_renewal_reads_each_file_once,
         a_renewal_leaves_the_reserve_of_the_disk, a_renewal_reads_about_what_it_moves,
-        a_renewal_of_many_files_has_steps, the_removal_of_a_file_is_durable);
+        a_renewal_of_many_files_has_steps, no_call_deletes_many_files, the_removal_of_a_file_is_durable);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, the_log_of_another_owner_is_refused_unless_it_is_empty);
