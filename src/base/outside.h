@@ -7,7 +7,7 @@
 
 #include "base/codec.h"
 
-enum { OUTSIDE_KEPT_DAYS_MAX = 36500 };
+enum { OUTSIDE_KEPT_DAYS_MAX = 36500, OUTSIDE_PLACE_MAX_BYTES = 4096 };
 
 /* In the cluster with the id `cluster`, backups know of all entries of slot i up to the log index indexes[i]. */
 struct saved_slots {

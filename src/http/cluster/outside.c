@@ -36,6 +36,8 @@ enum err outside_parse_place(const struct jvalue *body, uint64_t *ret, struct wh
 {
     struct bytes name = BYTES_NONE;
     enum err err = json_fields_name(body, "place", &name, why);
+    if (err == OK && name.len > OUTSIDE_PLACE_MAX_BYTES)
+        return why_set(why, ERR_BAD_PARAMETER, "'place' must have at most %d bytes", OUTSIDE_PLACE_MAX_BYTES);
     *ret = name.len > 0 ? hash64_of(name, /* key */ 0) : 0;
     return err;
 }

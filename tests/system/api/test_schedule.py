@@ -42,6 +42,8 @@ def test_certificates_wait_for_the_schedule(_daemon):
         cluster = {"cluster_id": client.get("/v1/cluster", expect=200).json["cluster_id"]}
         client.post(ADMIN + "backup:start-schedule", cluster, expect=400)
         client.post(ADMIN + "backup:start-schedule", {"cluster_id": "0" * 16, "kept_days": 7}, expect=409)
+        too_long = cluster | {"kept_days": 7, "place": "p" * 4097}
+        check("4096" in client.post(ADMIN + "backup:start-schedule", too_long, expect=400).json["detail"])
         client.post(ADMIN + "backup:start-schedule", cluster | {"kept_days": 7}, expect=204)
         for indexes in ([], [1], [1, -1], [1, "1"], [1, 1, 1], 1):
             client.post(ADMIN + "backup:confirm", cluster | {"schedule_indexes": indexes}, expect=400)
