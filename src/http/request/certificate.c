@@ -123,7 +123,7 @@ static void reply_or_ask_again(struct request *req)
         else
             err = why_set(&why, ERR_CONFLICT,
                           "the messages are purged, but the certificate waits until all nodes have joined and have "
-                          "their replicas (see 'lethectl status'): %s",
+                          "their replicas, intact and checked (see 'lethectl status'): %s",
                           cause.text);
         buf_clear(&req->out); /* drops the invalid certificate */
         reply_problem(req, err, &why);
@@ -157,7 +157,7 @@ void certificate_reply(struct request *req, const struct msg_delete_record *reco
         return;
     }
 
-    struct issuing *issuing = req->state = arena_alloc(&req->arena, sizeof(*issuing));
+    struct issuing *issuing = req->state = arena_zero(&req->arena, sizeof(*issuing));
     issuing->record = record;
     issuing->confirmations = confirmations;
     issuing->retry_until_ms = clock_mono_ms() + RETRY_FOR_MS;
