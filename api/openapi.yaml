@@ -5610,6 +5610,7 @@ components:
             minimum: 0
         place:
           type: string
+          maxLength: 4096
           description: The `place` with which the schedule was started. With another one, `schedule_indexes` has no effect.
       required:
       - cluster_id
@@ -5626,6 +5627,7 @@ components:
           description: For how many days the schedule keeps its backups.
         place:
           type: string
+          maxLength: 4096
           description: Any name for the place of the backups. The reply is 409 if the cluster has a schedule in another place.
       required:
       - cluster_id
@@ -5819,7 +5821,7 @@ components:
           type:
           - string
           - 'null'
-          description: messages are deleted only in channels whose ids begin so. null when a job with `forget_channels` has ended
+          description: messages are deleted only in channels whose ids begin so. null when the job has ended
         forget_channels:
           type: boolean
         purged_everywhere:
@@ -6889,7 +6891,7 @@ components:
             `from_uid`, only channels in which these users have written. Such a channel then looks as if it had never
             existed, but its next message gets a seq above all earlier ones. Without it, an erasure of all messages of
             some users removes those of these channels whose id has one of the users' names as a whole part,
-            unless they have limits of their own.
+            unless they have limits of their own or others have written there.
           example: true
         salt:
           type: string

@@ -82,6 +82,7 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-cost ARGS='--work put-1'" \
 	    "once: bench-clients ARGS='--rounds 1 --calls 5 --messages 1000'" \
 	    "once: bench-marks ARGS='--users 1000 --lines 1000'" \
+	    "once: bench-marks ARGS='--own-prefixes 10 --lines 1000'" \
 	    "once: bench-routes ARGS='--messages 20000 --seconds 0.1'" \
 	    "once: bench-compare ARGS='--seconds 1 --rounds 1'" \
 	    "once: bench-chat ARGS='--millions 0.02 --rounds 1$(BRIEF_CHAT)'" \

@@ -18,6 +18,8 @@ enum {
     MARK_VOID, /* id.low is the tag of a job that was cancelled or held. Its marks cover nothing */
     MARK_FIRST_HASH
 };
+/* Level 3: id.low is the tag of a job, whose marks also cover the times of this one. */
+#define MARK_EXTENSION UINT64_MAX
 
 struct mark {
     /* `high` is the hash. `low` is the tag of the job, or 0 for the *head*, which says that the hash has marks. */

@@ -137,13 +137,13 @@ bool selection_is_in_word(struct bytes id, size_t at)
     return id.data[at] >= 0x80 || (id.data[at] >= '0' && id.data[at] <= '9') || (lower >= 'a' && lower <= 'z');
 }
 
-static bool has_whole_part(struct bytes id, struct bytes name)
+size_t selection_find_name(struct bytes text, struct bytes name, size_t from)
 {
-    for (size_t at = 0; at + name.len <= id.len; at++)
-        if (!selection_is_in_word(id, at - 1) && !selection_is_in_word(id, at + name.len) &&
-            memcmp(id.data + at, name.data, name.len) == 0)
-            return true;
-    return false;
+    for (size_t at = from; name.len > 0 && at + name.len <= text.len; at++)
+        if (!selection_is_in_word(text, at - 1) && !selection_is_in_word(text, at + name.len) &&
+            memcmp(text.data + at, name.data, name.len) == 0)
+            return at;
+    return SIZE_MAX;
 }
 
 bool selection_forgets(const struct selection *selection, struct channel channel, bool has_settings)
@@ -155,7 +155,7 @@ bool selection_forgets(const struct selection *selection, struct channel channel
 
     bool ret = false;
     for (struct bytes users = selection->from_uid, name; !ret && selection_next_user(&users, &name);)
-        ret = has_whole_part(channel.id, name);
+        ret = selection_find_name(channel.id, name, 0) != SIZE_MAX;
     return ret;
 }
 
@@ -164,8 +164,8 @@ void selection_withhold(struct selection *selection)
     withhold(selection, &selection->from_uid, SELECTION_FROM_UID);
     withhold(selection, &selection->channel_id, SELECTION_CHANNEL_ID);
 
-    /* The prefix may be the whole name of a channel that the job forgets, or that the other job of its case does. */
-    if (selection->forget_channels || selection->case_id.len > 0)
+    /* Below level 3, only a prefix goes that may be the whole name of a channel which the job or its case forgets. */
+    if (selection->has_level_3 || selection->forget_channels || selection->case_id.len > 0)
         withhold(selection, &selection->channel_prefix, SELECTION_CHANNEL_PREFIX);
 }
 

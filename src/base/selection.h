@@ -68,6 +68,10 @@ struct selection {
     /* For a job: a bit for each name that had no selected message just before it began (user_list.h). Empty: that is
      * not known. It needs feature level 2. */
     struct bytes unmatched_users;
+    /* The job began at feature level 3. It then withholds its prefix in any case, forgets no shared channel because
+     * of its name (selection_spares_shared), and extends its marks over late messages (msg/marks.h). */
+    bool has_level_3;
+    bool hides_operator; /* level 3: the name of the job's token has one of the job's names, and must not be shown */
 };
 
 /* Returns the table of the selection's members (fields.h). Their order is part of the stored format. */
@@ -87,6 +91,8 @@ static inline struct fields selection_fields(const struct selection *selection)
         {"since", FIELD_NUMBER, FIELD_AT(selection, since_ms), UINT64_MAX},
         {"case_id", FIELD_BYTES, FIELD_AT(selection, case_id), SELECTION_CASE_DIGITS},
         {"unmatched_users", FIELD_BYTES, FIELD_AT(selection, unmatched_users), SELECTION_UNMATCHED_MAX_BYTES},
+        {"has_level_3", FIELD_NUMBER, FIELD_AT(selection, has_level_3), 1},
+        {"hides_operator", FIELD_NUMBER, FIELD_AT(selection, hides_operator), 1},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)selection};
 }
@@ -119,11 +125,20 @@ uint32_t selection_count_users(const struct selection *selection);
 bool selection_has_channel(const struct selection *selection, struct channel channel);
 /* Whether the id has a letter or a digit at this offset, which may be outside it. All that is not ASCII counts as one. */
 bool selection_is_in_word(struct bytes id, size_t at);
+/* Returns the first offset from `from` on at which the text has the name as a whole part, or SIZE_MAX. "ann" is one in
+ * "acme/ann/7" and in "dm-ann", but not in "anna". */
+size_t selection_find_name(struct bytes text, struct bytes name, size_t from);
 /* Returns whether a job that forgets channels at all forgets this one, if it is selected and empty. With users
- * but no forget_channels, that is a channel whose id has the name of a selected user as a whole part: "ann" is one in
- * "acme/ann/7" and in "dm-ann", but not in "anna". The match can be an accident, so a channel stays if it
- * has_settings, which are limits of its own or a legal hold: they protect what others write there later. */
+ * but no forget_channels, that is a channel whose id has the name of a selected user as a whole part. The match can be an
+ * accident, so a channel stays if it has_settings, which are limits of its own or a legal hold: they protect what
+ * others write there later. */
 bool selection_forgets(const struct selection *selection, struct channel channel, bool has_settings);
+/* Whether a channel stays in spite of selection_forgets if the index of users has a user for it who is not selected.
+ * No name can tell the channel "room-7" of the user 7 from the seventh room, but its writers can. */
+static inline bool selection_spares_shared(const struct selection *selection)
+{
+    return selection->has_level_3 && selection->from_uid.len > 0 && !selection->forget_channels;
+}
 static inline struct selection selection_of_channel(struct channel channel)
 {
     return (struct selection){.channel_type = type_filter_of(channel.type), .channel_id = channel.id};
@@ -139,7 +154,7 @@ static inline struct selection selection_of_record(struct channel channel, struc
     return ret;
 }
 /* Removes the names that a finished job must not keep, because they can be personal data: the users, the channel id,
- * and with forget_channels or in a case the channel prefix. Records them in `withheld`. */
+ * and the channel prefix. Records them in `withheld`. */
 void selection_withhold(struct selection *selection);
 /* Returns whether selection_withhold removes, or has removed, the channel id or the prefix. */
 bool selection_loses_channel_names(const struct selection *selection);

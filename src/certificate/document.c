@@ -166,9 +166,9 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_bool(out, "forget_channels", job->selection.forget_channels);
     jwrite_member_bool(out, "block", job->has_blocked);
 
-    /* The user names and the channel id in the conditions can be personal data, so the certificate omits them.
-     * "withheld" only says which of them the job had. For example, "from_uid": true means that it selected by sender. A
-     * job with forget_channels withholds its channel prefix too; the field "channel_prefix" above is then empty. */
+    /* The user names, the channel id and the prefix in the conditions can be personal data, so the certificate omits
+     * them. "withheld" only says which of them the job had. For example, "from_uid": true means that it selected by
+     * sender. The field "channel_prefix" above can be filled only below feature level 3. */
     jwrite_key(out, "withheld");
     buf_put_u8(out, '{');
     jwrite_member_bool(out, "from_uid", job->selection.withheld & SELECTION_FROM_UID);

@@ -27,6 +27,13 @@ bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded);
 MUST_USE enum err msg_list_voids(struct msg *msg, uint32_t slot, uint64_t *after, struct arena *arena,
                                  struct marks *ret);
 
+/* Returns the extension (marks.h) with which the job's marks cover the times up to last_ms. */
+struct mark msg_extend_marks(const struct msg_delete_job *job, uint64_t last_ms);
+/* Sets *ret_ms to the latest timestamp among the messages that a search has found, or to 0. A damaged message counts
+ * as UINT64_MAX. Errors: ERR_DISK_FAILED */
+MUST_USE enum err msg_find_latest_time(struct msg *msg, uint32_t slot, const struct msg_selected *found,
+                                       uint64_t *ret_ms, struct why *why);
+
 /* Returns whether a job with `erase` is running in some slot of this node. */
 bool msg_has_running_erasure(struct msg *msg);
 
@@ -58,12 +65,30 @@ struct msg_awaited {
  * in (query->floor, query->max_index]. It may read all delete records in that range. Errors: those of the store */
 MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query, struct msg_awaited *ret);
 
+/* How far the copies outside the cluster have come in one slot. */
+struct copies_progress {
+    uint64_t released_index; /* outside_released_index */
+    struct consumer_progress *consumers;
+    uint32_t consumers_count;
+    uint64_t doubtful_before_ms; /* an erasure from before this time counts as open anyway */
+};
+/* Finds the first erasure in (query->floor, query->max_index] that the copies have not passed: an ended job, or a
+ * delete or edit with `erase`. Sets *ret to its log index, or to 0. Errors: those of the store */
+MUST_USE enum err msg_find_open_erasure(struct msg *msg, const struct msg_awaited_query *query,
+                                        const struct copies_progress *copies, uint64_t *ret);
+
+/* Returns the number by which msg_kept_query.awaited_ids has a job's case, or 0 if it has none. */
+static inline uint64_t job_case_hash(const struct selection *selection)
+{
+    return selection->case_id.len == 0 ? 0 : job_id_hash(selection->case_id);
+}
+
 struct map;
 struct msg_kept_query {
     uint32_t slot;
     uint64_t floor, max_index;     /* the search is for a last change in (floor, max_index] */
     uint64_t polled_index;         /* the poll says nothing about jobs that have changed after this log index */
-    const struct map *awaited_ids; /* has the job_id_hash of each job that some slot awaits; NULL: none */
+    const struct map *awaited_ids; /* job_id_hash and job_case_hash of each job that some slot awaits; NULL: none */
 };
 /* Finds the first ended job that this slot must keep for the sake of other slots. The certificate of a job needs the
  * job's row in every slot. So the leader polls all slots for the jobs whose certificates a client may still await

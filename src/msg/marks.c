@@ -93,7 +93,9 @@ void marks_reader_done(struct marks_reader *reader)
 /* Reads a mark. One that does not exist is all zero. */
 static enum err read_mark(const struct marks_reader *reader, struct hash128 id, struct row_mark *ret)
 {
-    enum err err = store_get_mark(reader->store, reader->snapshot, id, ret);
+    enum err err = ERR_NOT_FOUND;
+    if (store_may_have_mark(reader->store, id.high))
+        err = store_get_mark(reader->store, reader->snapshot, id, ret);
     if (err == ERR_NOT_FOUND)
         *ret = (struct row_mark){0};
     return err == ERR_NOT_FOUND ? OK : err;
@@ -144,6 +146,14 @@ struct mark_search {
     enum err err;
 };
 
+/* A message without a time may have been written at any time. */
+static bool has_time(const struct mark_search *search, const struct row_mark *row)
+{
+    const struct range times = row->mark.times;
+    return row->log_index > search->reader->after_index &&
+           (search->time_ms == 0 || (times.start <= search->time_ms && search->time_ms <= times.end));
+}
+
 static bool test_mark(void *arg, const struct row_mark *row)
 {
     struct mark_search *search = arg;
@@ -151,17 +161,34 @@ static bool test_mark(void *arg, const struct row_mark *row)
     if (mark->id.high != search->hash)
         return false;
 
-    /* A message without a time may have been written at any time. */
-    bool has_time =
-        search->time_ms == 0 || (mark->times.start <= search->time_ms && search->time_ms <= mark->times.end);
-    if (mark->id.low == 0 || !has_time || row->log_index <= search->reader->after_index)
+    if (mark->id.low == 0)
         return true;
+
+    struct row_mark extension = {0};
+    if (search->time_ms > mark->times.end)
+        search->err =
+            read_mark(search->reader, (struct hash128){.high = MARK_EXTENSION, .low = mark->id.low}, &extension);
+    if (search->err != OK || !(has_time(search, row) || has_time(search, &extension)))
+        return search->err == OK;
 
     bool is_void = false;
     if (mark->id.low != search->reader->heeded_tag)
         search->err = marks_are_void(search->reader, mark->id.low, &is_void);
     search->is_covered = search->err == OK && !is_void;
     return search->err == OK && is_void;
+}
+
+/* Finds out whether the marks of one user with one form cover the message. */
+static enum err form_covers(const struct marks_reader *reader, struct hash128 head_id, uint64_t time_ms, bool *ret)
+{
+    /* The lookup of the head costs much less than the search. */
+    struct row_mark head;
+    struct mark_search search = {.reader = reader, .hash = head_id.high, .time_ms = time_ms};
+    enum err err = read_mark(reader, head_id, &head);
+    if (err == OK && head.log_index != 0)
+        err = store_visit_marks(reader->store, reader->snapshot, head_id, test_mark, &search);
+    *ret = search.is_covered;
+    return err == OK ? search.err : err;
 }
 
 /* Finds out whether the marks of one user, or of "anyone", under one key cover the message. */
@@ -172,20 +199,19 @@ static enum err user_covers(struct marks_reader *reader, uint64_t key, struct by
     enum err err = find_root(reader, key, from_uid, &root);
     *ret = false;
 
-    uint32_t forms_end = 2 * ((uint32_t)message->channel.id.len + 2); /* longer prefixes cannot match */
+    /* All own prefixes share one root, which soon has every length. But each of them ends with a separator. */
+    const struct bytes id = message->channel.id;
+    bool is_own = from_uid.data == anyone_in_case.data;
+    uint32_t forms_end = 2 * ((uint32_t)id.len + 2); /* longer prefixes cannot match */
     for (uint32_t form = 0; err == OK && root != NULL && !*ret && form < forms_end; form++) {
         if ((root->forms[form / 8] & 1 << form % 8) == 0)
             continue;
+        if (is_own && form >> 1 > 1 && selection_is_in_word(id, (form >> 1) - 2))
+            continue;
 
-        /* The lookup of the head costs much less than the search. */
-        struct row_mark head;
-        struct hash128 id = head_id_of(key, from_uid, form, message->channel);
-        struct mark_search search = {.reader = reader, .hash = id.high, .time_ms = message->time_ms};
-        err = read_mark(reader, id, &head);
-        if (err == OK && head.log_index != 0)
-            err = store_visit_marks(reader->store, reader->snapshot, id, test_mark, &search);
-        err = err == OK ? search.err : err;
-        *ret = search.is_covered;
+        struct hash128 head_id = head_id_of(key, from_uid, form, message->channel);
+        if (store_may_have_mark(reader->store, head_id.high))
+            err = form_covers(reader, head_id, message->time_ms, ret);
     }
     return err;
 }

@@ -9,6 +9,9 @@
  * A message from elsewhere meets only the marks of persons: of users, and of their own channels. Any other prefix may also have unrelated
  * history, or be that of a trial.
  *
+ * A mark ends when its job began in slot 0. The other slots begin later, and have their own clocks. So before a slot
+ * deletes a message with a later time, it gives the job an *extension* up to that time (node/jobs/extension.h).
+ *
  * A job that is cancelled or held has spared messages. Its marks then become void (node/upkeep/void_marks.c).
  *
  * Only slot 0 has marks. It writes them when a job begins, before any other slot has the job. A backup reads slot 0

@@ -139,7 +139,7 @@ enum msg_jobs_list {
     MSG_JOBS_PARTIAL,   /* jobs that some slot may lack; only slot 0 has them */
     MSG_JOBS_OPEN,      /* the last two, and done jobs that are not purged everywhere or not confirmed */
     MSG_JOBS_HELD,      /* jobs that a legal hold has stopped in this slot */
-    MSG_JOBS_AWAITED,   /* running jobs, and those whose end has no proof or a recent one */
+    MSG_JOBS_AWAITED,   /* running jobs, those whose end has no proof or a recent one, and open erasures */
     MSG_JOBS_LAST = MSG_JOBS_AWAITED
 };
 
@@ -162,7 +162,7 @@ struct msg_jobs_query {
     uint32_t ids_count;
     const struct consumer_progress *consumers; /* for is_confirmed; at most CONSUMERS_MAX */
     uint32_t consumers_count;
-    bool has_released_index;  /* OPEN, level 2: an erasure that has ended after released_index is open too */
+    bool has_released_index;  /* OPEN, AWAITED; level 2: an erasure that has ended after released_index is open too */
     uint64_t released_index;  /* outside_released_index */
     struct msg_period recent; /* AWAITED: a proof of this period is recent. The node that answers sets it */
     bool skips_damaged;       /* a damaged job does not fail the query: see msg_delete_jobs.has_damaged */

@@ -48,3 +48,19 @@ enum err store_visit_marks(struct store *store, const struct store_snapshot *sna
     enum err close_err = ops->iter_close(iter);
     return err == OK ? close_err : err;
 }
+
+static bool add_to_filter(void *store, const struct row_mark *row)
+{
+    store_filter_mark(store, row->mark.id.high);
+    return true;
+}
+
+enum err store_load_mark_filter(struct store *store)
+{
+    if (atomic_load(&store->has_mark_filter))
+        return OK;
+    enum err err = store_visit_marks(store, /* snapshot */ NULL, (struct hash128){0}, add_to_filter, store);
+    if (err == OK)
+        atomic_store(&store->has_mark_filter, true);
+    return err;
+}

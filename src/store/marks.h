@@ -10,6 +10,12 @@ void store_put_mark(struct store_batch *batch, const struct row_mark *row);
 MUST_USE enum err store_get_mark(struct store *store, const struct store_snapshot *snapshot, struct hash128 id,
                                  struct row_mark *ret);
 
+/* Returns false only if the store has no mark whose id.high is this hash, in any snapshot. It reads only memory, after
+ * store_load_mark_filter has succeeded once; before that, it returns true. */
+bool store_may_have_mark(const struct store *store, uint64_t hash);
+/* Reads all marks for store_may_have_mark, unless that was done before. Errors: those of store_visit_marks */
+MUST_USE enum err store_load_mark_filter(struct store *store);
+
 typedef bool store_mark_visitor(void *arg, const struct row_mark *row); /* returns false to stop */
 /* Calls visit for the marks from the id `first` on, in the order of their ids. So the keys come first.
  * Errors: ERR_CORRUPT, ERR_DISK_FAILED, ERR_WOULD_WAIT */

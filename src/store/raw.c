@@ -264,6 +264,7 @@ void store_batch_put_raw(struct store_batch *batch, enum store_family family, st
 {
     enum { OPERATION_BYTES = 8 }; /* what RocksDB needs in addition to the key and the value */
     struct engine *engine = batch->store->engine;
+    store_note_put(batch->store, family, key);
     engine->ops->batch_put(engine, batch->rows, family, key, value);
     batch->bytes += key.len + value.len + OPERATION_BYTES;
     batch->count++;

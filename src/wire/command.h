@@ -54,7 +54,9 @@ enum command_flag {
     /* Level 2. The BEGIN of a job: it leaves marks. APPEND: no mark has covered its messages. Both have `marks_index`. */
     COMMAND_MARKED = 128,
     /* APPEND, level 2: a part with the condition of an If-Match is refused while a running job selects such messages */
-    COMMAND_YIELDS = 256
+    COMMAND_YIELDS = 256,
+    /* MARKS, level 3: the times are those of this cluster's messages, and stay even if slot 0's clock is behind them */
+    COMMAND_EXTENDS = 512
 };
 
 /* The consumers that one limited token may have. A consumer outlasts its token, so one token must not use up

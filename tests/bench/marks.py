@@ -2,11 +2,15 @@
 """bench-marks: measures what the marks of erased users cost, for one build or for two in turn.
 
     python3 -m tests.bench.marks [--against DIR] [--rounds N] [--users N] [--lines N] [--tenant]
+    python3 -m tests.bench.marks --own-prefixes N [--against DIR] [--rounds N] [--lines N]
 
 Three nodes erase users, 1,000 in each job, with --tenant only in the channels of one prefix. The figures are what one
 node then has more in its tables and, after a restart, in its own memory; and the CPU time of the nodes for each line of
 `lethectl import`. The lines have 20,000 other senders, mixed in 2,000 channels. --against is the bin folder of the
 other build.
+
+With --own-prefixes, a single node erases that many users, each with an own prefix, of all lengths in turn. The figures
+are its CPU time for each line before and after that. The channels of the lines have six separators.
 """
 import argparse
 import json
@@ -22,6 +26,8 @@ from .nodes import Nodes, own_cpu_s
 from .report import print_row, print_setup, print_table
 
 FIGURES = "MB more in tables", "MB more in memory", "CPU µs per imported line"
+OWN_FIGURES = "CPU µs per line before", "after", "ratio"
+LONGEST_ID = 255
 
 
 def room(cluster):
@@ -35,13 +41,24 @@ def room(cluster):
     return cluster.disk_bytes()[0] / 1e6, memory_kib / 1e3
 
 
-def write_lines(file, count):
+def write_lines(file, count, room_name):
     rng = random.Random(1)
     for number in range(count):
-        line = {"channel_type": 2, "channel_id": f"acme-{rng.randrange(2000)}", "timestamp": 1460000000000 + number}
+        line = {
+            "channel_type": 2,
+            "channel_id": room_name.format(rng.randrange(2000)),
+            "timestamp": 1460000000000 + number,
+        }
         line |= {"from_uid": f"kept-{rng.randrange(20000)}@example.org", "payload": rng.randbytes(40).hex()}
         file.write(json.dumps(line) + "\n")
     file.flush()
+
+
+def import_us(cluster, folder, options, lines):
+    began = sum(map(own_cpu_s, cluster.pids()))
+    lib.run([os.path.join(folder, "lethectl"), "import", lines, "-q", "-s", cluster.servers()], 3600)
+    cluster.settle_tables()
+    return 1e6 * (sum(map(own_cpu_s, cluster.pids())) - began) / options.lines
 
 
 def measure(folder, options, lines):
@@ -55,11 +72,23 @@ def measure(folder, options, lines):
         after = room(cluster)
 
         cluster.wait_spread()
-        began = sum(map(own_cpu_s, cluster.pids()))
-        lib.run([os.path.join(folder, "lethectl"), "import", lines, "-q", "-s", cluster.servers()], 3600)
+        return after[0] - before[0], after[1] - before[1], import_us(cluster, folder, options, lines)
+
+
+def measure_import(folder, options, lines, erasures):
+    with Nodes(program=os.path.join(folder, "lethed"), count=1) as cluster:
+        node = cluster.node(1)
+        for number in range(erasures):
+            body = {"from_uid": f"gone-{number}", "own_prefix": "p" * (number % LONGEST_ID) + "/", "force_prefix": True}
+            node.insist("POST", "/v1/messages:delete", body | {"erase": True}, expect=202)
+        lib.wait_until(lambda: not node.insist("GET", "/v1/erasures").json["erasures"], 900, "the last purge", pause=1)
         cluster.settle_tables()
-        used_s = sum(map(own_cpu_s, cluster.pids())) - began
-    return after[0] - before[0], after[1] - before[1], 1e6 * used_s / options.lines
+        return import_us(cluster, folder, options, lines)
+
+
+def measure_own_prefixes(folder, options, lines):
+    before, after = (measure_import(folder, options, lines, count) for count in (0, options.own_prefixes))
+    return before, after, after / before
 
 
 def main():
@@ -69,19 +98,23 @@ def main():
     parser.add_argument("--users", type=int, default=100000)
     parser.add_argument("--lines", type=int, default=300000)
     parser.add_argument("--tenant", action="store_true")
+    parser.add_argument("--own-prefixes", type=int, default=0)
     options = parser.parse_args()
+    figures, take, room_name = FIGURES, measure, "acme-{}"
+    if options.own_prefixes:
+        figures, take, room_name = OWN_FIGURES, measure_own_prefixes, "customers/kept.{}@example.org/chat-1"
     builds = ({"before": options.against} if options.against else {}) | {"now": lib.BIN}
     runs = {which: [] for which in builds}
     print_setup()
     with tempfile.NamedTemporaryFile("w") as file:
-        write_lines(file, options.lines)
+        write_lines(file, options.lines, room_name)
         for _ in range(options.rounds):
             for which, folder in builds.items():
-                runs[which].append(measure(folder, options, file.name))
+                runs[which].append(take(folder, options, file.name))
 
-    print_table(["build", *FIGURES])
+    print_table(["build", *figures])
     for which, taken in runs.items():
-        print_row([which, *(f"{statistics.median(values):.1f}" for values in zip(*taken))])
+        print_row([which, *(f"{statistics.median(values):.2f}" for values in zip(*taken))])
     return 0
 
 

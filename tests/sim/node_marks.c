@@ -6,7 +6,7 @@
 #include "node_clients.h"
 
 /* ---- the model -------------------------------------------------------------------------------- */
-static bool is_marked_by(const struct witness_job *job, const struct msg_written *written)
+static bool is_marked_by(const struct witness_job *job, uint64_t last_ms, const struct msg_written *written)
 {
     struct witness_job at_any_index = *job;
     at_any_index.fence = UINT64_MAX;
@@ -16,7 +16,7 @@ static bool is_marked_by(const struct witness_job *job, const struct msg_written
                                             .timestamp_ms =
                                                 written->time_ms != 0 ? written->time_ms : job->selection.since_ms};
     bool is_of_person = job->selection.from_uid.len > 0;
-    return job->has_marks && is_of_person && message.timestamp_ms <= job->began_ms &&
+    return job->has_marks && is_of_person && message.timestamp_ms <= last_ms &&
            witness_job_covers(&at_any_index, written->channel, &message);
 }
 
@@ -25,14 +25,25 @@ static uint64_t tag_of(const struct witness_job *job)
     return mark_tag_of(job_id_hash(job->id), job->began_ms);
 }
 
+/* Returns the time up to which the marks of a job cover, at this index of slot 0. */
+static uint64_t marked_ms(const struct witness_job *job, uint64_t index)
+{
+    uint64_t ret = job->began_ms;
+    for (const struct witness_extension *one = job->extensions; one != NULL; one = one->next)
+        if (one->index <= index)
+            ret = MAX(ret, one->last_ms);
+    return ret;
+}
+
 /* Whether a job that has begun in the slot by this index covers the message, unless slot 0 has voided its marks by
- * void_index. */
+ * void_index. Extensions count only for slot 0's own answers: no slot refuses an import that one has overtaken. */
 static bool is_marked(struct witness *witness, slot_id slot, uint64_t index, uint64_t void_index,
                       const struct msg_written *written)
 {
     for (size_t i = 0; i < witness->slots[slot].jobs_count; i++) {
         const struct witness_job *job = &witness->slots[slot].jobs[i];
-        if (job->fence > index || !is_marked_by(job, written))
+        uint64_t last_ms = void_index == UINT64_MAX ? job->began_ms : marked_ms(job, void_index);
+        if (job->fence > index || !is_marked_by(job, last_ms, written))
             continue;
         uint64_t voided = witness_job(witness, /* slot */ 0, job->id)->void_index;
         if (voided == 0 || voided > void_index)
@@ -55,8 +66,18 @@ void witness_apply_marks(struct witness *witness, uint64_t index, struct marks m
 {
     for (size_t j = 0; j < witness->slots[0].jobs_count; j++) {
         struct witness_job *job = &witness->slots[0].jobs[j];
-        for (uint32_t i = 0; job->void_index == 0 && i < marks.count; i++)
-            job->void_index = job->has_marks && marks.items[i].id.low == tag_of(job) ? index : 0;
+        for (const struct mark *mark = marks.items; mark < marks.items + marks.count; mark++) {
+            if (!job->has_marks || mark->id.low != tag_of(job))
+                continue;
+            if (mark->id.high == MARK_EXTENSION) {
+                struct witness_extension *extension = arena_alloc(&witness->arena, sizeof(*extension));
+                *extension = (struct witness_extension){index, mark->times.end, job->extensions};
+                job->extensions = extension;
+                tally_add(&witness->world->sim->events, "MARKS_EXTENDED", 1);
+            } else if (job->void_index == 0) {
+                job->void_index = index;
+            }
+        }
         if (job->void_index == index && !is_held_somewhere(witness, job->id))
             world_fail(witness->world, "I131: entry %llu voids the marks of an erasure that can be certified",
                        LLU(index));

@@ -33,6 +33,7 @@ static enum step in_all_slots(struct world *world, const struct words *words, co
     struct command_delete_job dated = *command;
     if (dated.step == DELETE_JOB_BEGIN)
         dated.began_ms = node_time_ms(machine->node) + words_number(words, "ahead", 0);
+    dated.selection.has_level_3 = dated.step == DELETE_JOB_BEGIN && node_level_is_reached(machine->node, WIRE_LEVEL_3);
     bool has_marks = words_number(words, "marks", 0) != 0 && dated.erases && selection_leaves_marks(&dated.selection) &&
                      node_level_is_reached(machine->node, WIRE_LEVEL_2);
     if (has_marks)

@@ -56,6 +56,11 @@ struct witness_record {
 };
 
 /* A job that deletes the messages of a selection, in one slot. */
+struct witness_extension {
+    uint64_t index, last_ms;
+    struct witness_extension *next;
+};
+
 struct witness_job {
     struct bytes id, user; /* whom it blocks */
     struct selection selection;
@@ -64,6 +69,8 @@ struct witness_job {
     uint64_t began_ms, marks_index;
     uint64_t void_index; /* in slot 0: of the entry that has voided its marks; 0: none */
     bool is_done;        /* it has ended, and no hold has stopped it */
+    /* In slot 0: the entries that have extended its marks, each with the time up to which they then cover. */
+    struct witness_extension *extensions;
 };
 
 /* A delete or an edit with `erase`, or the end of such a job. */

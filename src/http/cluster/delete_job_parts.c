@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/job_names.h"
 #include "http/request/access.h"
 
 /* ---- reading ---------------------------------------------------------------------------------- */
@@ -322,7 +323,12 @@ static json_t *delete_details_json(const struct job_sum *job)
     const struct selection *selected = &job->sample.selection;
 
     bool has_users = selected->from_uid.len > 0 || (selected->withheld & SELECTION_FROM_UID) != 0;
-    struct fields operator_and_reason = delete_origin_given(&job->sample.origin);
+    const struct delete_origin origin = job_names_shown_origin(selected, job->sample.origin);
+    struct fields operator_and_reason = delete_origin_given(&origin);
+
+    /* The row of a job from before feature level 3 can keep its prefix. */
+    bool hides_prefix = (selected->withheld & SELECTION_CHANNEL_PREFIX) != 0 ||
+                        (selected->channel_prefix.len > 0 && job->sample.state != DELETE_JOB_RUNNING);
     json_t *ret = JTREE_OBJECT(
         {selection_count_users(selected) > 1 ? "from_uids" : "from_uid", has_users ? users_json(selected) : NULL},
         {"message_count", jtree_u64(job->messages)}, {"held_message_count", jtree_u64(job->held_messages)},
@@ -333,7 +339,7 @@ static json_t *delete_details_json(const struct job_sum *job)
                              ? jtree_u64((uint64_t)type_filter_get(selected->channel_type))
                              : NULL},
         {"channel_id", name_json(selected->channel_id, selected->withheld & SELECTION_CHANNEL_ID)},
-        {"channel_prefix", name_json(selected->channel_prefix, selected->withheld & SELECTION_CHANNEL_PREFIX)},
+        {"channel_prefix", name_json(hides_prefix ? BYTES_NONE : selected->channel_prefix, hides_prefix)},
         {"forget_channels", selected->forget_channels ? json_true() : NULL},
         {"case_id", selected->case_id.len > 0 ? jtree_bytes(selected->case_id) : NULL});
 

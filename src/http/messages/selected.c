@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/job_names.h"
 #include "certificate/certificate.h"
 #include "http/cluster/jobs.h"
 #include "http/cluster/delete_jobs.h"
@@ -409,6 +410,9 @@ static void begin_job(struct request *req, struct command *command)
      * retry can pass it on to the second. */
     if (node_level_is_reached(http_node(req->http), WIRE_LEVEL_2))
         command->delete_job.selection.unmatched_users = deletion->selector.unmatched_users;
+    if (node_level_is_reached(http_node(req->http), WIRE_LEVEL_3))
+        job_names_hide(&deletion->selector.selection, /* has_token */ req->caller.name != NULL,
+                       &command->delete_job.selection, &command->delete_job.origin, &req->arena);
 
     /* A job that drops its channel names at its end must first record which consumers it does not concern. */
     if (selection_loses_channel_names(&command->delete_job.selection))

@@ -92,9 +92,13 @@ static enum err plan_command(struct job_lookup lookup, const struct command *com
     uint64_t unused_key = 0;
     uint32_t keys_count = 0;
     *ret = (struct mark_changes){0};
+    struct marks marks = command->marks;
+    if ((command->flags & COMMAND_EXTENDS) == 0)
+        marks = without_future(marks, command->time_ms, lookup.arena);
+
     enum err err = read_keys(lookup, &unused_key, &keys_count, why);
     if (err == OK)
-        err = plan_changes(lookup, without_future(command->marks, command->time_ms, lookup.arena), ret, why);
+        err = plan_changes(lookup, marks, ret, why);
     for (uint32_t i = 0; i < ret->count; i++)
         keys_count += ret->items[i].mark.id.high == MARK_KEY && ret->items[i].old.log_index == 0;
     *ret_fits = keys_count <= MARK_KEYS_MAX;

@@ -23,6 +23,7 @@ struct channel_to_forget {
     uint32_t users_count, users_capacity;
     bool has_more_users; /* the channel has more users than its command names */
     bool is_held;
+    bool is_shared; /* a user who is not selected has written there */
 };
 
 struct forget_planner {
@@ -166,13 +167,16 @@ static enum err collect_users_of_candidates(struct forget_planner *planner, stru
         if (candidate == NULL)
             continue;
 
+        bool is_selected = selection_has_user(planner->query->selection.from_uid, from_uid);
+        candidate->is_shared |= !is_selected;
+
         /* A command can list at most FORGET_USERS_MAX users. A channel with more users needs further commands, so the
          * job must find the channel again later.
          *
          * A job that selects a user, say Alice, finds the channel through Alice's user row. Her row must therefore be
          * removed last. So keep her apart in selected_user, and leave room for one more user in the list. make_commands
          * adds her once all remaining users fit into one command. */
-        if (candidate->selected_user.len == 0 && selection_has_user(planner->query->selection.from_uid, from_uid)) {
+        if (candidate->selected_user.len == 0 && is_selected) {
             candidate->selected_user = arena_copy(planner->arena, from_uid);
         } else if (!candidate->is_held && candidate->users_count < FORGET_USERS_MAX - 1 &&
                    bytes < PLAN_USERS_MAX_BYTES) {
@@ -198,6 +202,8 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
     for (struct channel_to_forget *candidate = planner->candidates; candidate != NULL; candidate = candidate->next) {
         /* If the job selects by user, skip a channel in which none of its users has written. */
         if (planner->query->selection.from_uid.len > 0 && candidate->selected_user.len == 0)
+            continue;
+        if (candidate->is_shared && selection_spares_shared(&planner->query->selection))
             continue;
         if (candidate->is_held) {
             ret->has_held = true;

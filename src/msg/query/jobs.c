@@ -196,18 +196,21 @@ struct job_page_search {
     enum err describe_err; /* the first error of describe_job */
 };
 
+/* Whether a delete in these channels concerns the consumer, who has not confirmed its log index. */
+static bool awaits_consumer(const struct consumer_progress *consumer, uint64_t index, const struct selection *channels)
+{
+    const struct selection filter = {.channel_type = consumer->channel_type,
+                                     .channel_prefix = consumer->channel_prefix};
+    return consumer->confirmed < index && consumer_is_concerned(filter, consumer->id, channels);
+}
+
 /* Whether the job is confirmed by all consumers of the query whose filters can match its channels. */
 static bool is_confirmed(const struct msg_jobs_query *query, const struct msg_delete_job *item)
 {
     const struct selection channels = msg_job_channels(item);
-    for (uint32_t i = 0; i < query->consumers_count; i++) {
-        const struct consumer_progress *consumer = &query->consumers[i];
-        const struct selection filter = {.channel_type = consumer->channel_type,
-                                         .channel_prefix = consumer->channel_prefix};
-        if (consumer->confirmed < msg_job_index_to_confirm(item) &&
-            consumer_is_concerned(filter, consumer->id, &channels))
+    for (uint32_t i = 0; i < query->consumers_count; i++)
+        if (awaits_consumer(&query->consumers[i], msg_job_index_to_confirm(item), &channels))
             return false;
-    }
     return true;
 }
 
@@ -321,7 +324,7 @@ static bool belongs_to_list(struct job_page_search *listing, const struct row_de
         return is_running || row->is_partial || (is_finished && !is_closed);
     case MSG_JOBS_AWAITED:
         /* The end counts, not the last change. A purged job changes again, for example when its user is unblocked. */
-        return is_running || !item.is_purged_everywhere;
+        return is_running || !item.is_purged_everywhere || (row->erases && is_finished && !is_closed);
     default: /* for the other lists, the search finds only jobs that belong to them */
         return true;
     }
@@ -686,26 +689,86 @@ struct kept_job {
     uint64_t found_index;
 };
 
-/* Stops at the first ended job that another slot may still need. */
-static bool stop_at_kept(void *arg, const struct job_entry *entry)
+/* Stops at the first ended job that another slot may still need, or the other job of its case. */
+static bool stop_at_kept(void *arg, const struct row_delete_job *row)
 {
     struct kept_job *search = arg;
     const struct msg_kept_query *query = search->query;
-    if (entry->number > query->max_index)
+    if (row->changed_index > query->max_index)
         return false;
 
-    bool is_awaited = query->awaited_ids != NULL && map_find_u64(query->awaited_ids, entry->id_hash) != NULL;
-    if (entry->number > query->polled_index || is_awaited)
-        search->found_index = entry->number;
+    uint64_t case_hash = job_case_hash(&row->selection);
+    bool is_awaited =
+        query->awaited_ids != NULL && (map_find_u64(query->awaited_ids, job_id_hash(row->job)) != NULL ||
+                                       (case_hash != 0 && map_find_u64(query->awaited_ids, case_hash) != NULL));
+    if (row->changed_index > query->polled_index || is_awaited)
+        search->found_index = row->changed_index;
     return search->found_index == 0;
 }
 
 enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, uint64_t *ret)
 {
     struct kept_job search = {.query = query};
-    enum err err = store_visit_jobs(msg->store, /* snapshot */ NULL, query->slot, jobs_changed_after(query->floor),
-                                    stop_at_kept, &search);
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    enum err err = walk_ended(
+        (struct ended_walk){{msg->store, snapshot, query->slot, .arena = NULL}, stop_at_kept, .arg = &search},
+        query->floor);
+    store_snapshot_free(msg->store, snapshot);
     *ret = search.found_index;
+    return err;
+}
+
+/* The search of msg_find_open_erasure among the ended jobs. Their consumers are left to MSG_JOBS_AWAITED. */
+struct open_job {
+    const struct copies_progress *copies;
+    uint64_t max_index, found_index;
+};
+
+static bool stop_at_open_job(void *arg, const struct row_delete_job *row)
+{
+    struct open_job *search = arg;
+    if (row->changed_index > search->max_index)
+        return false;
+    if (row->erases && delete_job_is_finished(row->state) &&
+        (row->ended_index > search->copies->released_index || row->changed_ms < search->copies->doubtful_before_ms))
+        search->found_index = row->changed_index;
+    return search->found_index == 0;
+}
+
+static bool is_open_record(const struct copies_progress *copies, const struct row_delete_record *record)
+{
+    if (!record->origin.erases)
+        return false;
+
+    const struct selection channels = selection_of_record(record->channel, record->trace);
+    bool ret = record->log_index > copies->released_index || record->deleted_at_ms < copies->doubtful_before_ms;
+    for (uint32_t i = 0; !ret && i < copies->consumers_count; i++)
+        ret = awaits_consumer(&copies->consumers[i], record->log_index, &channels);
+    return ret;
+}
+
+enum err msg_find_open_erasure(struct msg *msg, const struct msg_awaited_query *query,
+                               const struct copies_progress *copies, uint64_t *ret)
+{
+    struct open_job job = {copies, query->max_index, .found_index = 0};
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    enum err err = walk_ended(
+        (struct ended_walk){{msg->store, snapshot, query->slot, .arena = NULL}, stop_at_open_job, .arg = &job},
+        query->floor);
+    *ret = job.found_index;
+
+    uint64_t last_index = *ret != 0 ? *ret : query->max_index;
+    if (err == OK && query->no_records_through < last_index) {
+        struct store_iter *iter = store_iter_delete_log(msg->store, snapshot, query->slot, /* channel */ NULL,
+                                                        query->no_records_through + 1, last_index);
+        for (bool is_open = false; !is_open && store_iter_next(iter);) {
+            is_open = is_open_record(copies, store_iter_delete_record(iter));
+            if (is_open)
+                *ret = store_iter_number(iter);
+        }
+        err = store_iter_done(iter);
+    }
+    store_snapshot_free(msg->store, snapshot);
     return err;
 }
 

@@ -14,6 +14,8 @@ enum err msg_find_erased(struct msg *msg, const struct msg_erased_query *query, 
     struct marks_reader reader;
 
     enum err err = marks_reader_init(&reader, msg->store, snapshot, why);
+    if (err == OK && reader.keys_count > 0)
+        (void)(store_load_mark_filter(msg->store) == OK); /* without the filter, the lookups read the rows */
     if (err == OK && (err = store_get_applied(msg->store, snapshot, /* slot */ 0, &applied)) != OK)
         why_set(why, err, "cannot read the applied index of slot 0");
     for (uint32_t i = 0; err == OK && reader.keys_count > 0 && i < query->count; i++) {
@@ -92,4 +94,32 @@ enum err msg_list_voids(struct msg *msg, uint32_t slot, uint64_t *after, struct 
     *after = voids.last_index;
     ranges_done(&voids.tags);
     return err;
+}
+
+struct mark msg_extend_marks(const struct msg_delete_job *job, uint64_t last_ms)
+{
+    assert(job->began_ms <= last_ms);
+    return (struct mark){.id = {.high = MARK_EXTENSION, .low = mark_tag_of(job_id_hash(job->job), job->began_ms)},
+                         .times = {job->began_ms, last_ms}};
+}
+
+enum err msg_find_latest_time(struct msg *msg, uint32_t slot, const struct msg_selected *found, uint64_t *ret_ms,
+                              struct why *why)
+{
+    *ret_ms = 0;
+    for (const struct msg_selected_channel *one = found->channels; one < found->channels + found->channels_count;
+         one++) {
+        /* The timestamps of a channel never decrease. */
+        struct store_iter *iter = store_iter_messages(msg->store, /* snapshot */ NULL, slot, one->channel, 1,
+                                                      one->ranges[one->ranges_count - 1].end, /* descending */ true);
+        if (store_iter_next(iter))
+            *ret_ms = MAX(*ret_ms, store_iter_message(iter)->timestamp_ms);
+
+        enum err err = store_iter_done(iter);
+        if (err == ERR_CORRUPT)
+            *ret_ms = UINT64_MAX;
+        else if (err != OK)
+            return why_set(why, err, "cannot read a message of slot %u", slot);
+    }
+    return OK;
 }

@@ -250,6 +250,20 @@ static enum err read_is_empty(const struct selected_search *walk, struct channel
     return store_iter_done(iter);
 }
 
+/* Finds out whether all users who have written in the channel are selected. That reads the whole index of users. */
+static enum err read_is_unshared(const struct selected_search *walk, struct channel name, bool *ret)
+{
+    struct store_iter *iter = store_iter_user_channels(walk->store, walk->snapshot, walk->query->slot,
+                                                       /* from_uid */ BYTES_NONE, /* after */ (struct channel){0});
+    for (*ret = true; *ret && store_iter_next(iter);) {
+        struct bytes from_uid;
+        (void)store_iter_user_channel_row(iter, &from_uid);
+        *ret = !channel_is_equal(store_iter_channel(iter), name) ||
+               selection_has_user(walk->query->selection.from_uid, from_uid);
+    }
+    return store_iter_done(iter);
+}
+
 /* Serves MSG_SELECTED_LEFTOVERS: adds the channel to the answer if msg_plan_forgets would take it. */
 static enum err add_if_to_forget(struct selected_search *walk, struct channel name)
 {
@@ -269,6 +283,8 @@ static enum err add_if_to_forget(struct selected_search *walk, struct channel na
 
     if (is_left) /* the row does not know of the newest sends */
         err = read_is_empty(walk, name, &is_left);
+    if (err == OK && is_left && selection_spares_shared(&query->selection))
+        err = read_is_unshared(walk, name, &is_left);
     if (err == OK && is_left)
         add_channel(walk, (struct msg_selected_channel){.channel = name});
     return err == ERR_NOT_FOUND ? OK : err;

@@ -158,5 +158,6 @@ static inline const char *node_origin_trace(const struct node_call *call)
 /* Returns the period in which the proof of a purge counts as recent: its client may still fetch the certificate.
  * Thread: any */
 struct msg_period query_recent_proofs(const struct node *node);
+uint64_t query_proven_keep_ms(const struct node *node); /* how long a proof is recent */
 
 #endif

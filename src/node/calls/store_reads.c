@@ -106,10 +106,15 @@ bool query_is_of_slot(const struct node *node, const struct msg_query *query, ui
     return slot < node->groups_count && query_slot(node, query) == slot;
 }
 
+uint64_t query_proven_keep_ms(const struct node *node)
+{
+    return MIN(TUNED(node, delete_log_retention_ms), (uint64_t)NODE_PROVEN_KEEP_MS);
+}
+
 struct msg_period query_recent_proofs(const struct node *node)
 {
     /* A delete job is kept for keep_ms after its proof, so that the client can fetch a certificate of the erasure. */
-    uint64_t keep_ms = MIN(TUNED(node, delete_log_retention_ms), (uint64_t)NODE_PROVEN_KEEP_MS);
+    uint64_t keep_ms = query_proven_keep_ms(node);
     uint64_t cutoff_ms = node_ago_ms(node, keep_ms);
     if (cutoff_ms == 0) /* this node does not trust its time, so any proof may be recent */
         return (struct msg_period){0, UINT64_MAX};

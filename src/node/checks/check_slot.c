@@ -18,6 +18,7 @@
 #include "node/health/alarm.h"
 #include "node/health/fail.h"
 #include "node/limits.h"
+#include "node/upkeep/self_check.h"
 #include "sys/log.h"
 #include "wire/command.h"
 
@@ -64,6 +65,12 @@ static void drop_snapshot(struct replica_check *check)
 
 /* ---- a replica: background thread ------------------------------------------------------------ */
 
+/* Whether a purge waits for the check's snapshot, or a self-check for its thread. */
+static bool is_awaited(const struct node *node)
+{
+    return atomic_load(&node->purge_waits) || self_check_is_pending(node);
+}
+
 /* Slows the reading of the rows down to rate_of_checks, by sleeping. msg_recompute_paced calls it with the total of
  * `bytes` that it has read so far. Returns false if the check must end. */
 static bool limit_rate(uint64_t bytes, void *arg)
@@ -74,12 +81,12 @@ static bool limit_rate(uint64_t bytes, void *arg)
     check->counted_bytes = bytes;
 
     /* Sleep in short steps until the check is within its rate; pace_wait then returns false. But read at full speed
-     * while a purge waits: the check's snapshot blocks the purge, and a slowed check can take an hour. */
-    while (!atomic_load(&check->must_end) && !atomic_load(&node->purge_waits) && pace_wait(node, &check->pace))
+     * while others wait: a slowed check can take an hour. */
+    while (!atomic_load(&check->must_end) && !is_awaited(node) && pace_wait(node, &check->pace))
         continue;
 
     /* Reset the rate limiter, or the check would sleep afterwards to make up for the fast reads. */
-    if (atomic_load(&node->purge_waits))
+    if (is_awaited(node))
         check->pace = (struct pace){0};
     return !atomic_load(&check->must_end);
 }
@@ -143,18 +150,6 @@ static bool has_call_for_snapshot(const struct replica_check *check)
     return false;
 }
 
-/* Returns what is wrong with the rows that were read, or NULL. */
-static const char *find_fault(const struct replica_check *check)
-{
-    if (check->err != OK)
-        return check->why.text;
-    if (!check->found.is_consistent)
-        return check->found.inconsistency;
-    if (!hash128_is_equal(check->found.stored, check->found.recomputed))
-        return "the rows do not match their digest";
-    return NULL;
-}
-
 /* Records its result, raises an alarm if rows are damaged, and answers the calls that wait for the result. After a disk
  * failure it only stops the node, which ends the calls. */
 static void read_rows_done(struct node_background_task *task)
@@ -173,7 +168,7 @@ static void read_rows_done(struct node_background_task *task)
 
     /* The check has a result if it has read all rows, or has met a damaged one (ERR_CORRUPT). Any other error says
      * nothing about the rows. */
-    const char *fault = find_fault(check);
+    const char *fault = self_check_find_fault(check->err, &check->why, &check->found);
     bool has_result = check->err == OK || check->err == ERR_CORRUPT;
     if (has_result) {
         group->last_check_ms = check->snapshot_ms;
@@ -182,11 +177,8 @@ static void read_rows_done(struct node_background_task *task)
         check->digest = check->err == OK ? check->found.recomputed : (struct hash128){0};
     }
 
-    if (has_result && fault != NULL) {
-        alarm_raise(node, NODE_ALARM_CORRUPT, "slot %u: a check found damaged rows: %s", group->slot, fault);
-        log_error("node", "a check found damaged rows", "slot=%u index=%" PRIu64 " detail=%s", group->slot,
-                  check->snapshot_index, LOG_QUOTED(fault));
-    }
+    if (has_result && fault != NULL)
+        self_check_report_fault(group, check->snapshot_index, fault);
 
     /* Answer the calls that ask about this snapshot. */
     LIST_EACH (item, &check->waiting_calls) {
@@ -322,6 +314,7 @@ void check_slot_discard_result(struct group *group)
 
 void checks_end(struct node *node)
 {
+    self_check_end(node);
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct replica_check *check = node->checks->slots[i].check;
         if (check != NULL) {

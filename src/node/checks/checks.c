@@ -6,6 +6,7 @@
 #include "node/checks/state.h"
 #include "node/disk/space.h"
 #include "node/limits.h"
+#include "node/upkeep/self_check.h"
 
 struct checks *checks_new(uint32_t slots)
 {
@@ -45,6 +46,7 @@ void checks_on_rows_replaced(struct group *group)
     atomic_store(&group->is_damaged, false);
     digest_discard_states(group);
     check_slot_discard_result(group);
+    self_check_on_rows_replaced(group);
 }
 
 /* Whether the replica has wrong rows, an unfinished copy, or a log that has lost entries. */

@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Produces this node's part of a certificate of erasure. The node signs what its own replicas have recorded (proof.c),
  * and asks no other node. src/certificate defines the statement. */
+#include "base/job_names.h"
 #include "certificate/certificate.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
 #include "node/erasure/erasure.h"
 #include "node/health/fail.h"
 #include "node/state/node_state.h"
+#include "node/upkeep/self_check.h"
 #include "store/jobs.h"
 #include "text/number.h"
+#include "wire/level.h"
 
 /* ---- reading what a slot has recorded: any thread --------------------------------------------- */
 
@@ -186,12 +189,24 @@ static void set_subject(const struct node *node, const struct recorded *recorded
     assert(recorded->job.state == DELETE_JOB_DONE);
     struct certificate_job *job = arena_alloc(arena, sizeof(*job));
     *job = (struct certificate_job){.id = recorded->job.job,
-                                    .origin = recorded->job.origin,
+                                    .origin = job_names_shown_origin(&recorded->job.selection, recorded->job.origin),
                                     .selection = recorded->job.selection,
                                     .has_blocked = recorded->job.has_blocked,
                                     .slots_count = node->groups_count};
-    selection_withhold(&job->selection); /* a certificate must not name the erased user */
+
+    /* A certificate must not name the erased user, also if its job is older than level 3. Until then, all nodes must
+     * sign the same text as those of 0.2.0. */
+    job->selection.has_level_3 = node_level_is_reached(node, WIRE_LEVEL_3);
+    selection_withhold(&job->selection);
     statement->job = job;
+}
+
+/* Whether this replica can vouch for its rows. An only voter has had no witness, so its rows must have passed a check
+ * after the messages were deleted. */
+static bool trusts_rows(struct group *group, const struct recorded *recorded, raft_index delete_index)
+{
+    raft_index last_index = delete_index != 0 ? delete_index : msg_job_index_to_confirm(&recorded->job);
+    return self_check_has_passed(group, group_is_only_voter(group) ? last_index : 0);
 }
 
 /* Adds to the statement each slot in which the delete or the job `id` is recorded as purged. Considers only the
@@ -224,7 +239,7 @@ static enum err add_slots(struct node *node, struct bytes id, struct arena *aren
         if (err != OK)
             return why_set(why, err, "cannot read slot %u", slot);
 
-        if (!recorded.proof.is_purged)
+        if (!recorded.proof.is_purged || !trusts_rows(group, &recorded, delete_index))
             continue;
 
         /* The statement describes the delete or the job only once, as its first slot has recorded it. */

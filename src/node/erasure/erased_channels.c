@@ -100,7 +100,7 @@ static void add_selected(struct channel_search *search, const struct selection *
 
 /* Adds the channels that an ended job covers.
  *
- * Names can be personal data. So when a job ends, the users, the channel id and sometimes the prefix are withheld from
+ * Names can be personal data. So when a job ends, the users, the channel id and the prefix are withheld from
  * its selection. The job's row then lists the channels by their numbers instead. */
 static void add_channels_of_job(struct channel_search *search, const struct row_delete_job *job)
 {

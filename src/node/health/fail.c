@@ -60,6 +60,7 @@ void damage_found(struct node *node, slot_id slot)
 
     /* Have the loop check the slot (checks/). It looks at the slots' flags only if has_damage is set. */
     if (slot < node->groups_count) {
+        atomic_fetch_add(&node->groups[slot].damage_reports, 1);
         atomic_store(&node->groups[slot].is_damaged, true);
         atomic_store(&node->has_damage, true);
         node->world.wake(node->world.arg);

@@ -6,7 +6,8 @@
  * thread finds the next messages or channels, the loop proposes ordinary commands for them, and the slot waits until
  * these are applied. A job scans again and again until a scan finds nothing, and then enters its next state: from
  * DELETING to FORGETTING if it must also forget the emptied channels, then to CONFIRMING, in which another replica
- * makes the scan (witness.h), to CLEAN (its END is due) and ENDING. A scan skips the channels that are under a legal
+ * makes the scan (witness.h), to CLEAN (its END is due) and ENDING. An erasure without a witness waits in CONFIRMING
+ * for a check of the slot's rows instead (upkeep/self_check.h). A scan skips the channels that are under a legal
  * hold. If the last scan of a state has left work undone for that reason, the job ends with the result "held".
  *
  * The node runs one step at a time. A scan skips damaged rows, and its job does not end until they are repaired. All
@@ -25,9 +26,11 @@
 #include "node/health/fail.h"
 #include "node/health/overdue.h"
 #include "node/jobs/delete_job.h"
+#include "node/jobs/extension.h"
 #include "node/jobs/witness.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"
+#include "node/upkeep/self_check.h"
 #include "node/upkeep/upkeep.h"
 #include "sys/log.h"
 #include "wire/command.h"
@@ -80,6 +83,12 @@ struct running_job {
     struct led_slot *witnessed_in; /* the slot whose witness is asked about the job; NULL: none */
     raft_index begin_index;        /* the log index of its BEGIN */
     uint64_t began_ms;
+    uint64_t marked_ms; /* an extension covers the times up to this one; 0: it has sent none */
+    bool needs_marks;   /* the next step waits for led_slot.extension */
+    /* It erases, and may have messages in this slot. Without a witness, the rows must then pass a check after
+     * confirming_index, which was applied when CONFIRMING began. */
+    bool wants_check;
+    raft_index confirming_index;
 
     struct scan scan;
     struct forget_plan *plan;  /* FORGETTING: owned; NULL if it is used up, or while the lookup owns it */
@@ -108,6 +117,9 @@ struct led_slot {
     struct witness witness;
     struct running_job *witnessed; /* the job that it is asked about; NULL: none, or the job has ended */
     uint64_t witness_retry_ms;     /* after a question without an answer, the next one waits until this time */
+
+    struct extension extension;
+    uint64_t extension_retry_ms; /* likewise after an extension that has failed */
 };
 
 enum lookup_kind {
@@ -141,6 +153,7 @@ struct lookup {
     struct msg_delete_job stored_job; /* the job's row */
     struct msg_selected found;        /* FIND_MESSAGES; without the held channels */
     uint64_t held_messages;           /* FIND_MESSAGES: the selected messages in those */
+    uint64_t latest_ms;               /* FIND_MESSAGES: the latest time in `found` that marks must cover; 0: none */
     struct forget_plan *plan;         /* FIND_CHANNELS; owned */
 };
 
@@ -150,6 +163,7 @@ struct delete_jobs_work {
     bool may_have_work;     /* some slot may have work; if false, the slots are checked again in the next second */
     /* Propose the ENDs that are due. Normally set once a second, so that many ENDs share one write of the log. */
     bool is_end_batch_due;
+    uint64_t passed_checks; /* self_check_count_passed in the last turn */
     struct lookup lookup;
     struct intern_pool users; /* every slot runs the same jobs, so they share the names */
 };
@@ -174,19 +188,23 @@ static struct bytes copy_of(struct bytes bytes)
 
 /* Returns a new job, which the caller adds to a list. begin_index is the log index of its BEGIN. The names of its users
  * are shared with the same job in the other slots. */
-static struct running_job *job_new(struct delete_jobs_work *work, struct bytes id, const struct selection *selection,
+static struct running_job *job_new(const struct group *group, struct bytes id, const struct selection *selection,
                                    bool erases, const struct delete_origin *origin, raft_index begin_index,
                                    uint64_t began_ms)
 {
     bool erases_users = erases && selection->from_uid.len > 0 && !selection_has_times(selection);
+    const struct channel only = {.id = selection->channel_id};
+    bool is_elsewhere = only.id.len > 0 && channel_slot(only, group->node->groups_count) != group->slot;
+
     struct running_job *job = alloc_zero(sizeof(*job));
     *job = (struct running_job){.state = JOB_DELETING,
                                 .id = copy_of(id),
-                                .users = intern_add(&work->users, selection->from_uid),
+                                .users = intern_add(&group->node->delete_jobs->users, selection->from_uid),
                                 .wants_forget = selection->forget_channels || erases_users,
                                 .operator_hash = hash128_of(delete_token_name(origin), 0).low,
                                 .begin_index = begin_index,
-                                .began_ms = began_ms};
+                                .began_ms = began_ms,
+                                .wants_check = erases && !is_elsewhere};
     return job;
 }
 
@@ -279,7 +297,8 @@ static void enter_next_state(struct group *group, struct running_job *job)
     /* A held job needs no witness: it gets no certificate, and keeps its user rows. */
     if (job->state != JOB_CONFIRMING && !is_held(job)) {
         job->state = JOB_CONFIRMING;
-        if (witness_exists(group))
+        job->confirming_index = group->applied;
+        if (witness_exists(group) || job->wants_check)
             return;
     }
 
@@ -336,7 +355,7 @@ static void list_jobs_done(struct group *group, struct lookup *lookup)
         if (row->log_index > lookup->applied_at_start)
             continue;
         struct running_job *job =
-            job_new(work, row->job, &row->selection, row->erases, &row->origin, row->log_index, row->began_ms);
+            job_new(group, row->job, &row->selection, row->erases, &row->origin, row->log_index, row->began_ms);
         list_append(first_newer, &job->link);
     }
 }
@@ -408,7 +427,7 @@ static void skip_held(struct lookup *lookup)
 static enum err find_messages_run(const struct group *group, struct lookup *lookup)
 {
     lookup->found = (struct msg_selected){0};
-    lookup->held_messages = 0;
+    lookup->held_messages = lookup->latest_ms = 0;
 
     enum err err = read_job(group, lookup, /* wants_totals */ false);
     if (err == OK)
@@ -418,6 +437,10 @@ static enum err find_messages_run(const struct group *group, struct lookup *look
 
     skip_held(lookup);
     err = skip_damaged(group, lookup);
+
+    const struct selection *selection = &lookup->query.selection;
+    if (err == OK && lookup->stored_job.erases && selection->has_level_3 && selection_leaves_marks(selection))
+        err = msg_find_latest_time(group->node->msg, lookup->slot, &lookup->found, &lookup->latest_ms, &lookup->why);
 
     /* If this is the last step of the scan and has found nothing, the job may be finished. Its END will then need the
      * totals of what it has deleted. */
@@ -433,9 +456,9 @@ static void propose_deletes(struct group *group, const struct lookup *lookup)
     const struct msg_selected *found = &lookup->found;
 
     /* If the job erases, its END normally starts the purge. But the END is far off if the job has
-     * forget_channels, or must wait for the repair of damaged rows. In those cases the scan's last DELETE gets the flag
-     * COMMAND_ERASE, which starts a purge too. */
-    bool is_end_far = lookup->stored_job.selection.forget_channels || job->scan.has_damage;
+     * forget_channels, or must wait for a check or for the repair of damaged rows. In those cases the scan's last
+     * DELETE gets the flag COMMAND_ERASE, which starts a purge too. */
+    bool is_end_far = lookup->stored_job.selection.forget_channels || job->scan.has_damage || !witness_exists(group);
     bool purges_after_scan = lookup->stored_job.erases && is_end_far;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
@@ -452,6 +475,20 @@ static void propose_deletes(struct group *group, const struct lookup *lookup)
     }
 }
 
+static void marks_extended(struct group *group, const struct extension *extension, bool is_stored)
+{
+    struct led_slot *slot = led_slot_of(group);
+    slot->extension_retry_ms = is_stored ? 0 : group->node->now_ms + NODE_SECOND_MS;
+    group->node->delete_jobs->may_have_work = true;
+
+    /* A job is stored in the slot's log, so no other one ever has its begin_index. */
+    LIST_EACH (at, &slot->searching) {
+        struct running_job *job = job_at(at);
+        if (is_stored && job->begin_index == extension->begin_index)
+            job->marked_ms = MAX(job->marked_ms, extension->last_ms);
+    }
+}
+
 /* Proposes the deletes that a step has found, and advances the scan. If a whole scan has found nothing to delete, the
  * job enters its next state. */
 static void find_messages_done(struct group *group, struct lookup *lookup)
@@ -460,6 +497,15 @@ static void find_messages_done(struct group *group, struct lookup *lookup)
     const struct msg_selected *found = &lookup->found;
     assert(job->state == JOB_DELETING);
     assert(lookup->query.below_index == job->begin_index); /* a job deletes only messages from before its BEGIN */
+
+    /* No message is deleted before the marks cover it, so no leader can miss one. The step is then repeated. */
+    struct extension *extension = &led_slot_of(group)->extension;
+    job->needs_marks = lookup->latest_ms > MAX(job->marked_ms, lookup->stored_job.began_ms);
+    if (job->needs_marks) {
+        if (!extension_is_open(extension))
+            extension_send(extension, group, &lookup->stored_job, lookup->latest_ms, marks_extended);
+        return;
+    }
 
     if (found->has_damage)
         damage_found(group->node, group->slot);
@@ -625,6 +671,12 @@ static enum err ask_witness_run(const struct group *group, struct lookup *lookup
     return read_job(group, lookup, /* wants_totals */ false);
 }
 
+/* Whether a CONFIRMING job waits for a check of the slot's rows. Asks for that check if so. */
+static bool waits_for_check(struct group *group, const struct running_job *job)
+{
+    return job->wants_check && !witness_exists(group) && !self_check_has_passed(group, job->confirming_index);
+}
+
 /* Sends the step to the witness. The node goes on with other steps meanwhile. */
 static void ask_witness_done(struct group *group, struct lookup *lookup)
 {
@@ -635,8 +687,8 @@ static void ask_witness_done(struct group *group, struct lookup *lookup)
     lookup->query.searched_index = job->searched_index;
     if (witness_exists(group))
         witness_ask(&slot->witness, group, &lookup->query, job->wants_forget, witness_answered);
-    else /* the slot has lost its other voters meanwhile */
-        witness_answered(group, WITNESS_CLEAN, &(struct msg_selected){0});
+    else
+        witness_answered(group, waits_for_check(group, job) ? WITNESS_NONE : WITNESS_CLEAN, &(struct msg_selected){0});
 }
 
 static const struct {
@@ -882,15 +934,19 @@ static void end_clean_jobs(struct group *group, const struct lookup *lookup)
 /* ---- entry points ------------------------------------------------------------------------------ */
 
 /* Returns the job that makes the slot's next step, or NULL. Operators take turns, in the order of the hashes of their
- * names, each with its oldest job. A job that waits for a repair or for the witness is skipped. */
-static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_ms)
+ * names, each with its oldest job. A job that waits for a repair, a check, its marks or the witness is skipped. */
+static struct running_job *choose_job(struct group *group, uint64_t now_ms)
 {
+    const struct led_slot *slot = led_slot_of(group);
     struct running_job *ret = NULL;
     uint64_t nearest = 0;
     bool may_ask_witness = !witness_is_asked(&slot->witness) && now_ms >= slot->witness_retry_ms;
+    bool may_extend_marks = !extension_is_open(&slot->extension) && now_ms >= slot->extension_retry_ms;
     for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next) {
         struct running_job *job = job_at(at);
-        if (job->state == JOB_CONFIRMING && !may_ask_witness)
+        if (job->state == JOB_CONFIRMING && (!may_ask_witness || waits_for_check(group, job)))
+            continue;
+        if (job->needs_marks && !may_extend_marks)
             continue;
 
         /* The next operator is the one with the next higher hash, wrapping around. If the last hash was 5, then 6 has
@@ -936,7 +992,7 @@ static bool start_next_lookup(struct group *group, struct lookup *lookup)
     if (group->applied < slot->last_proposed_index)
         return now_ms - slot->proposed_ms < NODE_SECOND_MS;
 
-    struct running_job *job = choose_job(slot, now_ms);
+    struct running_job *job = choose_job(group, now_ms);
     if (job == NULL)
         return false;
     slot->last_operator_hash = job->operator_hash;
@@ -960,6 +1016,8 @@ void delete_jobs_turn(struct node *node)
 {
     struct delete_jobs_work *work = node->delete_jobs;
 
+    work->may_have_work |= work->passed_checks != self_check_count_passed(node);
+    work->passed_checks = self_check_count_passed(node);
     if (!work->may_have_work || work->lookup.kind != LOOKUP_NONE || node->has_begun_drain || node->is_failed)
         return;
 
@@ -982,6 +1040,10 @@ static const char *blocker_of(const struct group *group, const struct running_jo
 {
     if (replica_is_halted(group) || job->damage_retry_ms != 0)
         return "damaged";
+    if (job->state == JOB_CONFIRMING && !witness_exists(group) && self_check_knows_of_damage(group))
+        return "damaged";
+    if (job->needs_marks && led_slot_of(group)->extension_retry_ms != 0)
+        return "replica_behind";
     if (job->state == JOB_CONFIRMING && led_slot_of(group)->witness_retry_ms != 0)
         return "replica_behind";
     return group->is_undecided ? "undecided" : NULL;
@@ -1055,7 +1117,7 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
     const struct command_delete_job *change = &command.delete_job;
     if (change->step == DELETE_JOB_BEGIN) {
         struct running_job *job =
-            job_new(work, change->job, &change->selection, change->erases, &change->origin, index, command.time_ms);
+            job_new(group, change->job, &change->selection, change->erases, &change->origin, index, command.time_ms);
         list_append(&slot->searching, &job->link);
     } else if (result->is_unfinished) {
         continue_end(group, index, change->job, &result->job);

@@ -107,7 +107,8 @@ struct group {
     atomic_bool is_diverged;
     /* Set by any thread that reads a damaged row, and makes checks/ check the slot. Only that check changes `state` */
     atomic_bool is_damaged;
-    uint64_t last_check_ms; /* start of the last check of this replica; 0: none since startup. Thread: loop */
+    _Atomic uint64_t damage_reports; /* counts those reads, and the checks that have found damage */
+    uint64_t last_check_ms;          /* start of the last check of this replica; 0: none since startup. Thread: loop */
 
     /* What a leader knows about the whole slot */
     /* The replicas differ and no digest has a majority, so appends are refused. Any thread may read it */

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Measures consumer lag: the age of the oldest delete that a consumer has not confirmed. The result is only reported as
- * a metric; the node never waits for a consumer.
+ * a metric.
  *
  * Each node measures the slots that it leads. It first reads the consumers, which are stored in slot 0, with a READ
  * call, on another node if necessary. A background thread then reads the records of the slots' deletes.
  *
- * The same read tells of the schedule of backups and of old data (base/outside.h), which every node reports. */
+ * The same read tells of the schedule of backups and of old data (base/outside.h), which every node reports. It
+ * is also the next sample of copies.c. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -34,6 +35,7 @@ struct consumer_lag {
     bool is_busy; /* the call or the task is pending, and owns `found` and `has_succeeded` */
     bool has_succeeded;
     struct measured found, last_result; /* results of the running measurement, and of the last successful one */
+    struct buf encoded;                 /* owned, and goes with `found`: the record that was read */
     uint64_t began_ms;                  /* monotonic: when the last measurement began */
 };
 
@@ -74,9 +76,12 @@ static void measure_slots(struct node_background_task *task)
     arena_init(&arena);
 
     lag->has_succeeded = node_answer(node, &lag->call, /* query */ 0, &arena, &answer, /* why */ NULL) == OK;
-    if (lag->has_succeeded)
+    if (lag->has_succeeded) {
         lag->found = (struct measured){.schedule_changed_ms = answer.consumers.outside.changed_ms,
                                        .has_old_data = answer.consumers.outside.has_old_data};
+        struct codec codec = codec_writer(&lag->encoded);
+        consumers_fields(&codec, &answer.consumers);
+    }
     if (lag->has_succeeded && answer.consumers.count > 0) {
         for (slot_id slot = 0; slot < node->groups_count; slot++)
             if (node->groups[slot].role == RAFT_LEADER)
@@ -92,6 +97,8 @@ static void end_measurement(struct node_background_task *task)
 {
     struct consumer_lag *lag = CONTAINER_OF(task, struct consumer_lag, task);
     node_call_free_result(&lag->call);
+    buf_done(&lag->encoded);
+    lag->encoded = (struct buf)BUF_INIT;
     lag->is_busy = false;
 }
 
@@ -99,8 +106,10 @@ static void end_measurement(struct node_background_task *task)
 static void publish_result(struct node_background_task *task)
 {
     struct consumer_lag *lag = CONTAINER_OF(task, struct consumer_lag, task);
-    if (lag->has_succeeded)
+    if (lag->has_succeeded) {
         lag->last_result = lag->found;
+        copies_add_sample(lag->node, buf_bytes(&lag->encoded));
+    }
     end_measurement(task);
 }
 
@@ -135,7 +144,7 @@ void consumer_lag_each_second(struct node *node)
 
     /* The call fetches the list of consumers from slot 0. If this node has a readable copy of slot 0, skip the call and
      * run its callback directly. measure_slots then reads the list from the local store. That list may be slightly
-     * stale, which is good enough for a metric. */
+     * stale, which is good enough for a metric, and keeps an erasure only longer. */
     if (replica_may(&node->groups[0], REPLICA_READ))
         on_consumers_read(&lag->call, lag);
     else if (node_submit(node, &lag->call, /* why */ NULL) != OK)

@@ -18,7 +18,8 @@
  *    audit trail and the certificates of another.
  * 3. keep_awaited: the floor of requested deletes stops before the first job or erasure that this slot *awaits*: its
  *    purge has no proof yet, or the proof is so new that its client may still fetch the certificate. After a node was
- *    down for long, even old ones are awaited.
+ *    down for long, even old ones are awaited. The same holds for an erasure that backups, old data or consumers
+ *    have not passed, or have passed only recently (copies.c).
  * 4. keep_for_other_slots: it also stops before the first job that another slot may await (job_poll.c), because the
  *    certificate of a job needs all slots.
  *
@@ -327,6 +328,27 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
     return err;
 }
 
+/* The rest of step 3: the same for the first erasure that is open, or was open recently. */
+static enum err keep_open(struct group *group, const struct bounds *bounds, struct collection_plan *plan)
+{
+    if (plan->requested_floor_after == plan->requested_floor_before)
+        return OK;
+
+    const struct msg_awaited_query query = {.slot = group->slot,
+                                            .floor = plan->requested_floor_before,
+                                            .max_index = plan->requested_floor_after,
+                                            .no_records_through = MAX(bounds->front, plan->requested_floor_before)};
+    struct copies_progress copies;
+    raft_index open_index = 0;
+    copies_get_progress(group->node, group->slot, &group->node->scratch, &copies);
+    enum err err = msg_find_open_erasure(group->node->msg, &query, &copies, &open_index);
+    if (err == OK && open_index != 0) {
+        plan->awaited = (struct msg_awaited){.index = open_index, .is_proven = true};
+        plan->requested_floor_after = open_index - 1;
+    }
+    return err;
+}
+
 /* Step 4: lowers the plan's floor of requested deletes to just below the first job that another slot may await. */
 static enum err keep_for_other_slots(struct group *group, const struct bounds *bounds, struct collection_plan *plan)
 {
@@ -396,6 +418,8 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     /* Lower the floor of requested deletes again, to keep what certificates still need (steps 3 and 4). */
     if (err == OK)
         err = keep_awaited(group, &bounds, force, ret);
+    if (err == OK && !force)
+        err = keep_open(group, &bounds, ret);
     if (err == OK && !force)
         err = keep_for_other_slots(group, &bounds, ret);
     if (!check_read(group, err, "cannot read the delete log"))

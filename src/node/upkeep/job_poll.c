@@ -5,7 +5,8 @@
  * A *poll* asks all slots, one after the other, with linearizable reads. One poll serves all slots that this node
  * leads, and runs only if one of them has an old job. Each slot lists the jobs that it awaits, and the result is the
  * set of them all. A slot awaits every job of the last days, so the poll asks only for those that began no later than
- * the old jobs. A job has the same start time (began_ms) in all slots.
+ * the old jobs, or than the other jobs of their cases. A job has the same start time (began_ms) in all slots. If one
+ * job of a case is awaited, both are.
  *
  * The result says nothing about jobs that begin after a slot has answered. So a poll covers only the jobs that were
  * already old when the poll began. For these jobs, the result never expires.
@@ -19,6 +20,7 @@
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
 #include "node/upkeep/state.h"
+#include "wire/level.h"
 
 enum {
     CALL_MS = 5000,             /* the time limit of one read */
@@ -56,6 +58,7 @@ struct job_poll {
     bool is_answered, has_more;
     uint64_t asked_ms;
     struct msg_query query;
+    struct arena query_arena;
     struct node_call call;
     struct node_background_task background;
 };
@@ -72,6 +75,8 @@ static void begin_poll(struct job_poll *poll)
         poll->slots[slot].in_running_poll = poll->slots[slot].for_next_poll;
         latest_start_ms = MAX(latest_start_ms, poll->slots[slot].latest_start_ms);
     }
+
+    latest_start_ms += query_proven_keep_ms(poll->node); /* a retry can begin the second job of a case much later */
 
     poll->is_wanted = false;
     poll->is_running = true;
@@ -116,8 +121,10 @@ static void read_awaited_jobs(struct node_background_task *background)
     poll->has_more = err == OK && page->more;
     poll->is_answered = err == OK && (!poll->has_more || msg_job_sort_key_is_below(page->last, poll->next_page));
     if (poll->is_answered) {
-        for (uint32_t i = 0; i < page->count; i++)
+        for (uint32_t i = 0; i < page->count; i++) {
             map_put_u64(poll->awaited_so_far, job_id_hash(page->items[i].job), /* any value but NULL */ poll);
+            map_put_u64(poll->awaited_so_far, job_case_hash(&page->items[i].selection), poll);
+        }
         poll->next_page = poll->has_more ? page->last : poll->first_page;
     }
     arena_done(&arena);
@@ -163,9 +170,18 @@ static void ask_slot(struct job_poll *poll)
 {
     struct node *node = poll->node;
 
-    poll->query =
-        (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
-                           .jobs = {.slot = poll->asked_slot, .list = MSG_JOBS_AWAITED, .below = poll->next_page}};
+    struct copies_progress copies;
+    arena_clear(&poll->query_arena);
+    copies_get_progress(node, poll->asked_slot, &poll->query_arena, &copies);
+    poll->query = (struct msg_query){
+        .kind = MSG_QUERY_DELETE_JOBS,
+        .jobs = {.slot = poll->asked_slot,
+                 .list = MSG_JOBS_AWAITED,
+                 .consumers = copies.consumers,
+                 .consumers_count = copies.consumers_count,
+                 .has_released_index = copies.released_index != UINT64_MAX && node_level_is_reached(node, WIRE_LEVEL_2),
+                 .released_index = copies.released_index,
+                 .below = poll->next_page}};
     poll->call =
         (struct node_call){.kind = NODE_CALL_READ,
                            .slot = poll->asked_slot,
@@ -237,6 +253,7 @@ struct job_poll *job_poll_new(uint32_t slots)
 {
     struct job_poll *poll = alloc_zero(sizeof(*poll));
     poll->slots = alloc_array(slots, sizeof(*poll->slots));
+    arena_init(&poll->query_arena);
     return poll;
 }
 
@@ -245,6 +262,7 @@ void job_poll_free(struct job_poll *poll)
     assert(!poll->is_reading);
     map_free(poll->awaited, NULL);
     map_free(poll->awaited_so_far, NULL);
+    arena_done(&poll->query_arena);
     free(poll->slots);
     free(poll);
 }

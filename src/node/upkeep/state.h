@@ -3,6 +3,7 @@
 #ifndef NODE_UPKEEP_STATE_H
 #define NODE_UPKEEP_STATE_H
 
+#include "msg/jobs.h"
 #include "node/disk/reads.h"
 #include "node/health/overdue.h"
 #include "node/state/node_state.h"
@@ -59,6 +60,8 @@ struct upkeep {
     struct voiding *voidings;          /* owned; one for each slot */
     struct job_poll *job_poll;         /* owned, job_poll.c */
     struct consumer_lag *consumer_lag; /* owned, consumer_lag.c */
+    struct self_check *self_check;     /* owned, self_check.c */
+    struct copies *copies;             /* owned, copies.c */
     struct sender_sweep *sender_sweep; /* owned, sender_sweep.c */
     uint32_t next_slot;                /* the slot that upkeep_each_second handles next */
     uint64_t entries_bytes;            /* total size of the entries in the logs of all slots */
@@ -107,6 +110,13 @@ struct consumer_lag *consumer_lag_new(void);
 void consumer_lag_free(struct consumer_lag *lag); /* no call and no background work may be open */
 void consumer_lag_each_second(struct node *node);
 void consumer_lag_offer(const struct node *node, struct node_metrics *ret);
+
+struct copies *copies_new(void);
+void copies_free(struct copies *copies);
+void copies_add_sample(struct node *node, struct bytes encoded); /* slot 0's record now, from consumers_fields */
+/* Finds what the copies had passed in the slot so long ago that a client has had time to fetch the certificate. The
+ * result is in arena. */
+void copies_get_progress(const struct node *node, slot_id slot, struct arena *arena, struct copies_progress *ret);
 
 struct sender_sweep *sender_sweep_new(uint32_t slots);
 void sender_sweep_free(struct sender_sweep *sweep); /* no background work may be open */

@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "node/limits.h"
+#include "node/upkeep/self_check.h"
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
@@ -22,6 +23,8 @@ struct upkeep *upkeep_new(uint32_t slots_count)
     upkeep->voidings = void_marks_new(slots_count);
     upkeep->job_poll = job_poll_new(slots_count);
     upkeep->consumer_lag = consumer_lag_new();
+    upkeep->copies = copies_new();
+    upkeep->self_check = self_check_new(slots_count);
     upkeep->sender_sweep = sender_sweep_new(slots_count);
     return upkeep;
 }
@@ -37,6 +40,8 @@ void upkeep_free(struct upkeep *upkeep)
     free(upkeep->voidings);
     job_poll_free(upkeep->job_poll);
     consumer_lag_free(upkeep->consumer_lag);
+    copies_free(upkeep->copies);
+    self_check_free(upkeep->self_check);
     sender_sweep_free(upkeep->sender_sweep);
     free(upkeep->slots);
     free(upkeep);

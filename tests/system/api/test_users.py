@@ -104,7 +104,7 @@ def test_filters(daemon):
         equal((dry["dry_run"], dry["message_count"], dry["channel_count"]), (True, *wanted), more)
     equal(figures(client, "eve")[:2], (31, 10), "after dry runs")
     found = wait_for(client, begin(client, "eve", channel_type=2, channel_prefix="work"))
-    equal((found["message_count"], found["channel_type"], found["channel_prefix"]), (12, 2, "work"))
+    equal((found["message_count"], found["channel_type"], found["channel_prefix"]), (12, 2, None))
     found = wait_for(client, begin(client, "eve", before=between))
     equal((found["message_count"], found["before_timestamp"]), (16, between))
     equal(wait_for(client, begin(client, "eve", before="-1h"))["message_count"], 0)

@@ -98,7 +98,8 @@ START_TEST(an_erasure_without_names_leaves_no_mark)
 }
 END_TEST
 
-static const char *const users[] = {"", "ann", "bob", "an"}, *const ids[] = {"a", "a/", "a/1", "a/12", "b/1", "ab"};
+static const char *const users[] = {"", "ann", "bob", "an"}, *const ids[] = {"a",   "a/", "a/1",  "a/12",
+                                                                             "b/1", "ab", "a/1-", "a/1-2"};
 
 static struct selection draw_selection(struct rng *rng)
 {
@@ -106,7 +107,8 @@ static struct selection draw_selection(struct rng *rng)
     uint64_t kind = rng_below(rng, ret.from_uid.len > 0 ? 3 : 2);
     if (kind < 2)
         *(kind == 0 ? &ret.channel_id : &ret.channel_prefix) = bytes_of_string(ids[rng_below(rng, ARRAY_LEN(ids))]);
-    ret.case_id = bytes_of_string(rng_below(rng, 2) ? "case" : "");
+    bool may_be_own = ret.from_uid.len > 0 || !selection_is_in_word(ret.channel_prefix, ret.channel_prefix.len - 1);
+    ret.case_id = bytes_of_string(may_be_own && rng_below(rng, 2) ? "case" : "");
     ret.channel_type = type_filter_of((int)rng_below(rng, 3) - 1);
     ret.since_ms = rng_below(rng, 2) * rng_below(rng, 20);
     ret.before_ms = rng_below(rng, 2) * rng_below(rng, 20);
@@ -223,6 +225,41 @@ START_TEST(imported_marks_have_limits)
 }
 END_TEST
 
+/* As `verdict`, but also after an install, of which the rig's index does not know. */
+static enum msg_erased verdict_at(struct rig *rig, const char *user, uint64_t time_ms)
+{
+    const struct msg_written message = {channel_of("room"), bytes_of_string(user), .time_ms = time_ms};
+    struct msg_answer answer;
+    ck_assert_ok(
+        msg_ask(rig->msg, &(struct msg_query){MSG_QUERY_ERASED, .erased = {&message, 1}}, &rig->arena, &answer, why));
+    return answer.erased.data[0];
+}
+
+/* The clock of the slot with the late message is ahead of that of slot 0. */
+START_TEST(an_extension_prolongs_the_marks_of_its_job)
+{
+    struct rig rig, copy;
+    open_rig(&rig);
+    open_rig(&copy);
+    copy.time_ms = 2 * NOW;
+    const struct command begin = begin_of(&rig, of_users("ann"), NOW);
+    rig_run(&rig, 0, begin);
+    erase_at(&rig, of_users("bob"), NOW);
+
+    const struct mark extension =
+        msg_extend_marks(&(struct msg_delete_job){.job = begin.delete_job.job, .began_ms = NOW}, NOW + 5000);
+    rig_run(&rig, 0, (struct command){COMMAND_MARKS, COMMAND_EXTENDS, .marks = {&extension, 1}});
+    ck_assert_int_eq(add_marks(&copy, all_marks(&rig)).err, OK);
+    for (struct rig *one = &rig; one != NULL; one = one == &rig ? &copy : NULL) {
+        ck_assert_int_eq(verdict(one, "room", "ann", NOW + 5000), MSG_ERASED_SENDER);
+        ck_assert_int_eq(verdict(one, "room", "ann", NOW + 5001), MSG_NOT_ERASED);
+        ck_assert_int_eq(verdict(one, "room", "bob", NOW + 1), MSG_NOT_ERASED);
+        rig_check(one, 0);
+        rig_close(one);
+    }
+}
+END_TEST
+
 START_TEST(installs_bring_new_and_changed_marks)
 {
     static const enum msg_install_kind kinds[] = {MSG_INSTALL_DELTA, MSG_INSTALL_FULL};
@@ -233,11 +270,14 @@ START_TEST(installs_bring_new_and_changed_marks)
         pair_apply(&pair, 0, &first, TO_BOTH);
         rig_flush(&pair.follower);
 
+        ck_assert_int_eq(verdict_at(&pair.follower, "bob", 9), MSG_NOT_ERASED); /* loads its filter */
+
         uint64_t base = pair.leader.index[0];
         erase_at(&pair.leader, of_users("ann\nbob"), 9);
         rig_flush(&pair.leader);
         pair_transfer(&pair, 0, kinds[i], kinds[i] == MSG_INSTALL_DELTA ? base : WITHOUT_BASE, /* max_rows */ 1);
         ck_assert_uint_eq(all_marks(&pair.follower).count, /* the key, two roots and three marks */ 6);
+        ck_assert_int_eq(verdict_at(&pair.follower, "bob", 9), MSG_ERASED_SENDER);
         pair_close(&pair);
     }
 }
@@ -336,6 +376,7 @@ Suite *suite_marks(void)
     return UNIT_SUITE("marks", 300, a_mark_covers_what_its_user_wrote_before, an_erasure_without_names_leaves_no_mark,
                       marks_equal_their_selections, many_periods_stay_apart,
                       a_job_that_has_spared_messages_voids_only_its_own_marks, imported_marks_have_limits,
-                      installs_bring_new_and_changed_marks, an_erasure_refuses_imports_that_have_not_seen_it,
-                      the_hole_of_an_erased_message_leaves_a_held_one, the_largest_erasure_keeps_its_bound);
+                      an_extension_prolongs_the_marks_of_its_job, installs_bring_new_and_changed_marks,
+                      an_erasure_refuses_imports_that_have_not_seen_it, the_hole_of_an_erased_message_leaves_a_held_one,
+                      the_largest_erasure_keeps_its_bound);
 }

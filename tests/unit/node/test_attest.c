@@ -899,6 +899,216 @@ START_TEST(the_time_of_a_purge_survives_later_ones_and_a_restart)
 }
 END_TEST
 
+START_TEST(a_certificate_has_no_prefix_even_if_the_row_has)
+{
+    struct rig rig;
+    struct command_delete_job begin = BEGIN_ERASURE;
+    begin.selection.channel_prefix = bytes_of_string("acme/u1/");
+    start_three_nodes(&rig);
+    step_everywhere(&rig, begin);
+    world_run(rig.world, PURGE_MS);
+
+    const struct selection *certified = &certify(&rig).parts[0].statement.job->selection;
+    ck_assert_uint_eq(certified->channel_prefix.len, 0);
+    ck_assert_uint_eq(certified->withheld, SELECTION_FROM_UID | SELECTION_CHANNEL_PREFIX);
+    rig_done(&rig);
+}
+END_TEST
+
+static bool is_marked(struct rig *rig, uint64_t time_ms)
+{
+    const struct msg_written message = {test_channel("archive"), bytes_of_string("u1"), .time_ms = time_ms};
+    struct msg_answer answer;
+    ck_assert_int_eq(node_ask(world_node(rig->world, rig->leader),
+                              &(struct msg_query){MSG_QUERY_ERASED, .erased = {&message, 1}}, &rig->arena, &answer,
+                              NULL),
+                     OK);
+    return answer.erased.data[0] != MSG_NOT_ERASED;
+}
+
+/* Returns the timestamp of a new message of the user in this slot. */
+static uint64_t send_in_slot(struct rig *rig, slot_id slot)
+{
+    char name[] = "c0";
+    while (channel_slot(test_channel(name), SLOTS) != slot)
+        name[1]++;
+
+    struct test_call call;
+    call_command(rig, &call, slot, test_append_as("u1", name));
+    uint64_t ret = call.call.result->appends[0].timestamp_ms;
+    test_call_done(&call);
+    world_run(rig->world, ONE_TICK_MS);
+    return ret;
+}
+
+/* The user writes on while the job reaches one slot after the other. The last step of the beginning is lost. */
+START_TEST(the_marks_cover_all_that_a_job_has_deleted)
+{
+    struct rig rig;
+    struct test_call call;
+    struct command begin = {COMMAND_DELETE_JOB, COMMAND_MARKED, .delete_job = BEGIN_ERASURE};
+    begin.delete_job.job = bytes_of_string("delete-1");
+    begin.delete_job.selection = (struct selection){.from_uid = bytes_of_string("u1"), .has_level_3 = true};
+    start_three_nodes(&rig);
+
+    call_command(&rig, &call, 0, command_encode(&begin));
+    begin.delete_job.began_ms = call.call.result->job.began_ms;
+    test_call_done(&call);
+    world_run(rig.world, PURGE_MS);
+
+    uint64_t deleted_ms[SLOTS], kept_ms = 0;
+    for (slot_id slot = 1; slot < SLOTS; slot++) {
+        deleted_ms[slot] = send_in_slot(&rig, slot);
+        commit(&rig, slot, command_encode(&begin));
+        world_run(rig.world, ONE_TICK_MS);
+        kept_ms = send_in_slot(&rig, slot);
+    }
+    world_run(rig.world, PURGE_MS);
+
+    struct certificate certificate = certify(&rig);
+    ck_assert_uint_eq(certificate_sum(&certificate).messages, SLOTS - 1);
+    for (slot_id slot = 1; slot < SLOTS; slot++)
+        ck_assert(is_marked(&rig, deleted_ms[slot]));
+    ck_assert(!is_marked(&rig, kept_ms));
+    rig_done(&rig);
+}
+END_TEST
+
+/* ---- how long an erasure stays ---------------------------------------------------------------- */
+
+enum { RETENTION_MS = 60000, COLLECTED_MS = 3 * RETENTION_MS };
+enum copy { BACKUP_IS_SAVED, SCHEDULE_ENDS, CONSUMER_IS_REMOVED, COPIES };
+
+static void start_short_lived(struct rig *rig)
+{
+    struct world_options options;
+    world_options_init(&options, REPLICAS, /* seed */ 11);
+    options.node.delete_log_retention_ms = RETENTION_MS;
+    rig_init(rig, &options);
+}
+
+static void change_outside(struct rig *rig, struct outside_change change)
+{
+    change.kept_days = 1;
+    commit(rig, /* slot */ 0, command_encode(&(struct command){COMMAND_OUTSIDE, .outside = change}));
+}
+
+static void change_consumer(struct rig *rig, enum consumer_action action, const char *prefix)
+{
+    static const uint64_t indexes[SLOTS];
+    const struct consumer stated = {.name = bytes_of_string("search"),
+                                    .channel_prefix = bytes_of_string(prefix),
+                                    .cluster = node_history(world_node(rig->world, 1)),
+                                    .indexes = indexes,
+                                    .slots_count = SLOTS};
+    commit(rig, /* slot */ 0, command_encode(&(struct command){COMMAND_CONSUMER, .consumer = {action, stated}}));
+}
+
+/* Saves a backup that has all of the slots in the set, and nothing of the others. */
+static void save_backup(struct rig *rig, unsigned slots)
+{
+    uint64_t indexes[SLOTS] = {0};
+    for (slot_id slot = 0; slot < SLOTS; slot++)
+        if (slots & 1u << slot)
+            indexes[slot] = world_node(rig->world, 1)->groups[slot].applied;
+    const struct saved_slots saved = {node_history(world_node(rig->world, 1)), indexes, SLOTS};
+    change_outside(rig, (struct outside_change){OUTSIDE_SAVED, .saved = saved});
+}
+
+/* A job is open in one slot, or a single delete is. The certificate is there until some time after that has ended. */
+START_TEST(an_open_erasure_never_expires)
+{
+    for (int round = 0; round < 2 * COPIES; round++) {
+        enum copy copy = round / 2;
+        bool is_job = round % 2 == 0;
+        struct rig rig;
+        char delete_id[32];
+        start_short_lived(&rig);
+        if (copy == CONSUMER_IS_REMOVED)
+            change_consumer(&rig, CONSUMER_CREATE, "");
+        else
+            change_outside(&rig, (struct outside_change){.step = OUTSIDE_START_SCHEDULE});
+
+        ck_assert_uint_eq(test_send(rig.world, rig.leader, "text"), 1);
+        if (is_job) {
+            step_everywhere(&rig, BEGIN_ERASURE);
+        } else {
+            (void)snprintf(delete_id, sizeof(delete_id), "0-%" PRIu64,
+                           test_commit(rig.world, rig.leader, 0, test_erase("c", 1)));
+            rig.job = delete_id;
+        }
+        world_run(rig.world, SETTLE_MS);
+        save_backup(&rig, ALL_SLOTS & ~SLOT_0);
+        world_run(rig.world, COLLECTED_MS);
+
+        if (copy == BACKUP_IS_SAVED)
+            save_backup(&rig, ALL_SLOTS);
+        else if (copy == SCHEDULE_ENDS)
+            change_outside(&rig, (struct outside_change){.step = OUTSIDE_END_SCHEDULE});
+        else
+            change_consumer(&rig, CONSUMER_REMOVE, "");
+        world_run(rig.world, RETENTION_MS - 2 * NODE_CONSUMERS_INTERVAL_MS);
+        ck_assert_msg(signed_slots(&rig, 1) == (is_job ? ALL_SLOTS : SLOT_0), "round %d", round);
+
+        world_run(rig.world, COLLECTED_MS);
+        ck_assert_msg(signed_slots(&rig, 1) == NO_SLOT, "round %d", round);
+        rig_done(&rig);
+    }
+}
+END_TEST
+
+/* The consumer concerns the user's job, but not the channels of the other two. */
+START_TEST(the_jobs_of_a_case_stay_together)
+{
+    struct rig rig;
+    struct command_delete_job other = BEGIN_ERASURE, own, user = BEGIN_ERASURE;
+    other.selection.channel_prefix = bytes_of_string("own/");
+    own = other;
+    own.selection.case_id = user.selection.case_id = bytes_of_string("case");
+    own.selection.token_prefix = own.selection.channel_prefix;
+    start_short_lived(&rig);
+    change_consumer(&rig, CONSUMER_CREATE, "rooms/");
+
+    const struct command_delete_job *begins[] = {&other, &own, &user};
+    static const char *const ids[] = {"delete-other", "delete-own", "delete-user"};
+    for (size_t i = 0; i < ARRAY_LEN(ids); i++) {
+        rig.job = ids[i];
+        step_everywhere(&rig, *begins[i]);
+        world_run(rig.world, SETTLE_MS);
+    }
+    world_run(rig.world, COLLECTED_MS);
+    for (size_t i = 0; i < ARRAY_LEN(ids); i++) {
+        rig.job = ids[i];
+        ck_assert_uint_eq(signed_slots(&rig, 1), i == 0 ? NO_SLOT : ALL_SLOTS);
+    }
+    rig_done(&rig);
+}
+END_TEST
+
+/* The erasure is closed while no node runs, as far as the nodes can tell. */
+START_TEST(a_restart_does_not_shorten_the_time_to_fetch_a_certificate)
+{
+    struct rig rig;
+    start_short_lived(&rig);
+    change_outside(&rig, (struct outside_change){.step = OUTSIDE_START_SCHEDULE});
+    step_everywhere(&rig, BEGIN_ERASURE);
+    world_run(rig.world, SETTLE_MS);
+    save_backup(&rig, ALL_SLOTS);
+
+    for (node_id id = 1; id <= REPLICAS; id++)
+        world_stop(rig.world, id);
+    world_advance(rig.world, 2ull * 3600 * 1000000);
+    for (node_id id = 1; id <= REPLICAS; id++)
+        test_start(rig.world, id);
+    world_run(rig.world, RETENTION_MS - NODE_CONSUMERS_INTERVAL_MS);
+    ck_assert_uint_eq(signed_slots(&rig, 1), ALL_SLOTS);
+
+    world_run(rig.world, COLLECTED_MS);
+    ck_assert_uint_eq(signed_slots(&rig, 1), NO_SLOT);
+    rig_done(&rig);
+}
+END_TEST
+
 Suite *suite_attest(void)
 {
     return UNIT_SUITE(
@@ -911,5 +1121,7 @@ Suite *suite_attest(void)
         a_certificate_needs_no_particular_node, a_replica_is_purged_after_its_rows_are_removed,
         retries_and_refusals_neither_delay_nor_change_a_certificate, the_end_of_a_block_does_not_change_a_certificate,
         a_change_after_the_end_does_not_delay_a_certificate, a_change_after_the_end_is_purged_at_once,
-        the_time_of_a_purge_survives_later_ones_and_a_restart);
+        the_time_of_a_purge_survives_later_ones_and_a_restart, a_certificate_has_no_prefix_even_if_the_row_has,
+        the_marks_cover_all_that_a_job_has_deleted, an_open_erasure_never_expires, the_jobs_of_a_case_stay_together,
+        a_restart_does_not_shorten_the_time_to_fetch_a_certificate);
 }

@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One of three replicas loses a row without a checksum error. No erasure is proven while a replica has its messages. */
+/* A replica loses a row without a checksum error. No erasure is proven while a replica has its messages. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "certificate/certificate.h"
 #include "helpers.h"
 #include "memdisk_internal.h"
 #include "msg/jobs.h"
+#include "node/health/fail.h"
 #include "node/state/node_state.h"
 #include "store/internal.h"
 #include "store/raw.h"
@@ -32,10 +35,9 @@ static struct blob *encode_erasure(enum erasure erasure)
 }
 
 /* Ann has the odd seqs of "room", and all of "dm-ann", "dm-ann-2" and "anna". Three deletes are not purged yet. */
-static struct world *world_with_messages(void)
+static struct world *fill(struct world *world)
 {
-    node_id leader;
-    struct world *world = test_world(NODES, &leader);
+    node_id leader = world_elect(world, 0);
     for (int seq = 1; seq <= 5; seq++)
         test_commit(world, leader, 0, test_append_as(seq % 2 == 1 ? "ann" : "bob", "room"));
     test_commit(world, leader, 0, test_append_as("ann", "dm-ann"));
@@ -48,6 +50,11 @@ static struct world *world_with_messages(void)
     test_commit(world, leader, 0, test_delete("other", 1, 1));
     world_run(world, SETTLE_MS);
     return world;
+}
+
+static struct world *world_with_messages(void)
+{
+    return fill(test_world(NODES, NULL));
 }
 
 /* Copies the key of a family's row with this number. False: there are not so many. */
@@ -193,6 +200,27 @@ START_TEST(an_erasure_forgets_the_channels_that_are_named_after_its_user)
 }
 END_TEST
 
+/* The user 7 has written in two channels with that number, and Bob too in one. Both are left empty. */
+START_TEST(an_erasure_forgets_no_shared_channel_for_its_name)
+{
+    node_id leader;
+    struct world *world = test_world(NODES, &leader);
+    test_commit(world, leader, 0, test_append_as("7", "room-7"));
+    test_commit(world, leader, 0, test_append_as("bob", "room-7"));
+    test_commit(world, leader, 0, test_delete("room-7", 2, 2));
+    test_commit(world, leader, 0, test_append_as("7", "dm-7"));
+
+    const struct selection selection = {.from_uid = bytes_of_string("7"), .has_level_3 = true};
+    const struct command begin = {
+        COMMAND_DELETE_JOB, .delete_job = {DELETE_JOB_BEGIN, bytes_of_string("delete-1"), selection, .erases = true}};
+    test_commit(world, leader, 0, command_encode(&begin));
+    expect_true_proof(world, OF_USER, NULL, "the witness agrees");
+    ck_assert(has_channel(world, 1, "room-7"));
+    ck_assert(!has_channel(world, 1, "dm-7"));
+    world_free(world);
+}
+END_TEST
+
 static uint32_t count_leftovers(struct world *world, raft_index searched_index)
 {
     const struct msg_selection_query query = {.selection.from_uid = bytes_of_string("cy"),
@@ -249,6 +277,116 @@ START_TEST(no_lost_row_makes_a_proof_false)
         }
     }
     ck_assert_uint_ge(tried, 25);
+}
+END_TEST
+
+static struct certificate_key *new_key(void)
+{
+    struct certificate_key *key;
+    char *folder = unit_temp_dir(), path[4096];
+    (void)snprintf(path, sizeof(path), "%s/key", folder);
+    ck_assert_int_eq(certificate_key_open(path, &key, NULL), OK);
+    free(folder);
+    return key;
+}
+
+static struct world *world_with_key(uint32_t nodes, struct certificate_key *key)
+{
+    struct world_options options;
+    world_options_init(&options, nodes, /* seed */ 1);
+    options.key = key;
+    return fill(test_world_of(&options, NULL));
+}
+
+static bool signs_now(struct world *world, const char *id)
+{
+    struct test_call call;
+    struct certificate_part part;
+    struct arena arena;
+    arena_init(&arena);
+    ck_assert_int_eq(test_call_job(world, 1, &call, 1, NODE_QUESTION_ATTEST, id, TEST_CALL_MS), OK);
+    test_wait(world, &call, TEST_CALL_MS);
+    bool ret = call.call.err == OK && node_attested_decode(blob_bytes(call.call.answer), &arena, &part) &&
+               part.statement.slots_count > 0;
+    test_call_done(&call);
+    arena_done(&arena);
+    return ret;
+}
+
+/* Whether node 1 signs for the job or the delete, if it is asked again as the API does. */
+static bool signs(struct world *world, const char *id)
+{
+    (void)signs_now(world, id);
+    world_run(world, SETTLE_MS);
+    return signs_now(world, id);
+}
+
+/* Erases on a single node that has lost this row, or none if it is NULL. Returns whether the node signs. */
+static bool erase_alone(struct world *world, enum erasure erasure, enum store_family family,
+                        const struct store_key *row)
+{
+    char id[32] = "delete-1";
+    if (row != NULL)
+        lose_row(world, 1, family, row);
+
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, encode_erasure(erasure), TEST_CALL_MS), OK);
+    test_wait(world, &call, 2 * TEST_CALL_MS);
+    if (erasure == OF_MESSAGE && call.call.err == OK)
+        (void)snprintf(id, sizeof(id), "0-%" PRIu64, call.call.result->log_index);
+    test_call_done(&call);
+
+    world_run(world, 4 * SETTLE_MS);
+    ck_assert(erasure == OF_MESSAGE || msg_has_running_erasure(world_node(world, 1)->msg) == (row != NULL));
+    return signs(world, id);
+}
+
+/* _i: the kind of erasure. A job does not even end, so that it goes on after a restore. */
+START_TEST(a_single_node_signs_nothing_after_a_lost_row)
+{
+    static const enum store_family families[] = {STORE_MESSAGES, STORE_CHANNELS, STORE_USERS};
+    struct certificate_key *key = new_key();
+    uint32_t tried = 0;
+    for (size_t i = 0; i < ARRAY_LEN(families); i++) {
+        bool has_row = true;
+        for (uint64_t row = 0; has_row; row++, tried++) {
+            struct world *world = world_with_key(1, key);
+            struct store_key lost;
+            has_row = find_key(world->machines[1].disk, families[i], row, &lost);
+
+            /* The loss of the very message that a delete removes leaves nothing wrong behind. */
+            struct channel channel;
+            uint64_t seq = 0;
+            bool is_healed = _i == OF_MESSAGE && has_row && families[i] == STORE_MESSAGES &&
+                             store_message_key_parse(key_bytes(&lost), &channel, &seq) && seq == 5;
+            ck_assert_msg(erase_alone(world, _i, families[i], has_row ? &lost : NULL) == (!has_row || is_healed),
+                          "family %d, row %u", families[i], (unsigned)row);
+            world_free(world);
+        }
+    }
+    ck_assert_uint_ge(tried, 20);
+    certificate_key_free(key);
+}
+END_TEST
+
+/* _i: whether the node has others, whose repair is kept from beginning. */
+START_TEST(a_replica_signs_nothing_while_it_knows_of_damage)
+{
+    struct certificate_key *key = new_key();
+    struct world *world = world_with_key(_i == 0 ? 1 : NODES, key);
+    erase(world, OF_USER);
+    world_run(world, 4 * SETTLE_MS);
+    ck_assert(signs(world, "delete-1"));
+
+    world->machines[1].is_background_stalled = true;
+    damage_found(world_node(world, 1), /* slot */ 0);
+    ck_assert(!signs(world, "delete-1"));
+
+    /* A check refutes the report. */
+    world->machines[1].is_background_stalled = false;
+    ck_assert(signs(world, "delete-1"));
+    world_free(world);
+    certificate_key_free(key);
 }
 END_TEST
 
@@ -384,6 +522,9 @@ Suite *suite_lost_row(void)
     tcase_add_test(tcase, the_witness_ignores_a_channel_that_was_emptied_after_the_search);
     tcase_add_test(tcase, an_erasure_forgets_the_channels_that_are_named_after_its_user);
     tcase_add_loop_test(tcase, no_lost_row_makes_a_proof_false, 0, 2 * ERASURES);
+    tcase_add_test(tcase, an_erasure_forgets_no_shared_channel_for_its_name);
+    tcase_add_loop_test(tcase, a_single_node_signs_nothing_after_a_lost_row, 0, ERASURES);
+    tcase_add_loop_test(tcase, a_replica_signs_nothing_while_it_knows_of_damage, 0, 2);
     tcase_add_test(tcase, a_job_that_ends_in_parts_leaves_no_user_row);
     tcase_add_loop_test(tcase, a_slow_follower_only_delays_a_proof, 0, ARRAY_LEN(lags));
     tcase_add_test(tcase, a_proof_that_waits_for_digests_is_overdue);
