@@ -2506,7 +2506,7 @@ paths:
         Cancels a queued or running job. A step that is already running may still finish. An operation on
         nodes is reverted: slots and states become what they were before, and a node that was being added
         leaves again. After a cancelled delete of a user's messages, those that are deleted stay deleted, and the user
-        is no longer blocked.
+        is no longer blocked. An erasure with `own_prefix` stops as a whole.
       description: This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/job_id'
@@ -2532,6 +2532,59 @@ paths:
         default:
           $ref: '#/components/responses/Error'
   /v1/erasures:
+    post:
+      operationId: erase
+      x-errors: [conflict]
+      x-example:
+        query: wait=45s
+      tags:
+      - users
+      summary: Erases a person, or the messages that a selector matches, and gives the verdict and the certificate.
+      description: >-
+        The same body and token name the same erasure, so the request is safe to repeat. Repeat it while `state` is `open`,
+        and after each error with status 503 or 504. Only `closed` is a success. Save `certificate` as soon as a reply has it.
+        The erasure covers the messages that were stored before it began. The reply is 409 if the salt is that of an erasure
+        whose record is expiring. For a dry run, use `POST /v1/messages:delete`.
+      parameters:
+      - name: wait
+        in: query
+        description: How long to wait while the state is `open`; at most 45s. By default, the reply comes at once.
+        schema:
+          type: string
+        example: 30s
+      - name: resume
+        in: query
+        description: >-
+          The member `resume` of the previous reply. It may also be true if the salt is new. It says that this erasure is the one
+          that the caller wants, so the state is never `outdated`.
+        schema:
+          type: boolean
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ErasureRequest'
+            example:
+              from_uid: eve
+              own_prefix: customers/eve/
+              reason: request-4712
+              salt: 00112233445566778899aabbccddeeff
+      responses:
+        '200':
+          description: The erasure, whatever its state is.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/ErasureResult'
+        default:
+          $ref: '#/components/responses/Error'
     get:
       operationId: listErasures
       tags:
@@ -2558,6 +2611,35 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/Erasures'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/erasures/{job_id}/certificate:
+    get:
+      operationId: getErasureCertificate
+      x-errors: [not_found, conflict, held]
+      x-example:
+        query: wait=45s
+      tags:
+      - users
+      summary: Returns the whole certificate of an erasure, or of another job that deletes messages.
+      description: >-
+        It needs only the `id` of the erasure, and waits and fails as `GET /v1/jobs/{job_id}/certificate` does.
+      parameters:
+      - $ref: '#/components/parameters/job_id'
+      - $ref: '#/components/parameters/certificate_wait'
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The certificate.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Certificate'
         default:
           $ref: '#/components/responses/Error'
   /v1/jobs:
@@ -2620,7 +2702,8 @@ paths:
         Otherwise 409 says that the job is still deleting, or names the nodes that have not purged its messages yet. Once all have, a
         majority of each slot's replicas is enough to sign. The reply is also 409 while that majority needs nodes that are still
         joining, or replicas that are still being copied. A job that was cancelled has no certificate. Neither has one in the
-        state `held`: the reply is 423.
+        state `held`: the reply is 423. For an erasure with `own_prefix`, this is only one part of
+        `GET /v1/erasures/{job_id}/certificate`.
       parameters:
       - $ref: '#/components/parameters/job_id'
       - $ref: '#/components/parameters/certificate_wait'
@@ -5683,8 +5766,7 @@ components:
         own_channels_job_id:
           type: string
           description: >-
-            Only with `own_prefix`: the second job of the case. The proof of the case has the certificates of both:
-            `{"format":"lethe-case-certificate-1","user":...,"own_channels":...}`.
+            Only with `own_prefix`: the job for the own channels. Both ids show the state of the whole erasure.
         salt:
           type: string
           description: >-
@@ -5791,6 +5873,10 @@ components:
           type: integer
           format: int64
           description: 'for a delete job: the selected messages that it has left because of a legal hold'
+        total_message_count:
+          type: integer
+          format: int64
+          description: 'for an erasure with `own_prefix`: the messages that both of its jobs have deleted'
         delete_count:
           type: integer
           format: int64
@@ -5902,6 +5988,30 @@ components:
           enum:
           - job
           - delete
+        state:
+          type: string
+          description: >-
+            `open`: it waits for what `waits_for` and `summary` name. `closed`: all copies have confirmed it. `held`: a legal hold
+            has kept messages. `cancelled`: messages may remain. `incomplete`: it has a certificate, but someone wrote to an own
+            channel before the erasure could remove it. `outdated`: the request has found an earlier, closed erasure by its salt,
+            and has changed nothing, although there are newer messages or own channels, or the block was lifted.
+          enum:
+          - open
+          - closed
+          - held
+          - cancelled
+          - incomplete
+          - outdated
+        summary:
+          type: string
+          description: The state in one line for people, with what is missing, and its cure.
+        stalled:
+          type: boolean
+          description: It is open only because of consumers that have confirmed nothing for three minutes.
+        held_message_count:
+          type: integer
+          format: int64
+          description: The selected messages that a legal hold has kept.
         started_at:
           type: integer
           format: int64
@@ -5960,14 +6070,119 @@ components:
       required:
       - id
       - kind
+      - state
+      - summary
+      - stalled
       - started_at
       - operator
       - reason
       - message_count
+      - held_message_count
       - applied_everywhere
       - purged_everywhere
       - confirmed_everywhere
       - waits_for
+    ErasureResult:
+      description: >-
+        The members from `newer_message_count` on are present in the states `closed`, `incomplete` and `outdated`, and if the
+        erasure is `stalled`.
+      allOf:
+      - $ref: '#/components/schemas/Erasure'
+      - type: object
+        properties:
+          repeated:
+            type: boolean
+            description: An earlier request has begun the erasure, at `started_at`.
+          resume:
+            type: boolean
+            description: The caller has begun the erasure, or has seen it wait. Send this as the parameter `resume` of the next request.
+          own_channels_job_id:
+            type: string
+            description: With `own_prefix`, the `request_id` of the own channels' records in the delete log.
+          unmatched_from_uids:
+            $ref: '#/components/schemas/UnmatchedUsers'
+          certificate:
+            $ref: '#/components/schemas/Certificate'
+          nothing_matched:
+            type: boolean
+            description: With `certificate`. The erasure has found no message at all, or none for one of the names.
+          backups_gone_at:
+            type:
+            - integer
+            - 'null'
+            format: int64
+            description: With `certificate`. By this time, the schedule removes the last backup with the messages. null without a schedule.
+          newer_message_count:
+            type: integer
+            format: int64
+            description: The selected messages that were stored after the erasure began. They remain, and may be those of a new account.
+          newer_own_channel_count:
+            type: integer
+            format: int64
+            description: With `own_prefix`, the own channels that were created after the erasure began.
+          own_channels_left_count:
+            type: integer
+            format: int64
+            description: With `own_prefix`, the older own channels that the erasure could not remove.
+          blocked:
+            type: boolean
+            description: With `block`, whether the user is still blocked.
+          named_channels:
+            type:
+            - object
+            - 'null'
+            description: >-
+              With users, and `own_prefix` or `forget_channels`: the selected channels whose ids still contain a name. null if
+              the token may not read them, or the search has failed.
+            properties:
+              channel_count:
+                type: integer
+                format: int64
+              empty_channel_count:
+                type: integer
+                format: int64
+              channels:
+                type: array
+                description: At most 100, the empty ones first.
+                items:
+                  type: object
+                  properties:
+                    channel_type:
+                      type: integer
+                      minimum: 0
+                      maximum: 255
+                    channel_id:
+                      type: string
+                    empty:
+                      type: boolean
+                  required:
+                  - channel_type
+                  - channel_id
+                  - empty
+            required:
+            - channel_count
+            - empty_channel_count
+            - channels
+          named_settings:
+            type: array
+            description: With `own_prefix`, the rules, holds and consumers that still store it, as far as the token may list them.
+            items:
+              type: object
+              properties:
+                kind:
+                  type: string
+                  enum:
+                  - rule
+                  - hold
+                  - consumer
+                name:
+                  type: string
+              required:
+              - kind
+              - name
+        required:
+        - repeated
+        - resume
     Erasures:
       type: object
       properties:
@@ -6872,7 +7087,7 @@ components:
           maxLength: 255
           description: >-
             Also erase all that anyone wrote in the user's own channels, whose ids begin so, and forget these channels.
-            That begins two jobs, which make a *case*. It needs `erase`, and gets 409 until an upgrade from 0.1.0 is finalized.
+            `POST /v1/erasures` gives the verdict of such an erasure. It needs `erase`, and gets 409 until an upgrade from 0.1.0 is finalized.
             It needs exactly one user, and no times. It must end with a separator, and
             have the user's name as a part between `/` or `:`, as `customers/ann/` has.
           example: customers/ann/
@@ -6919,6 +7134,64 @@ components:
           type: string
           minLength: 0
           maxLength: 256
+    ErasureRequest:
+      type: object
+      description: The members mean the same as in `SelectedDeleteRequest`.
+      properties:
+        from_uid:
+          type: string
+        from_uids:
+          type: array
+          items:
+            type: string
+        channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+        channel_id:
+          type: string
+          maxLength: 255
+        channel_prefix:
+          type: string
+          maxLength: 255
+        since:
+          type: string
+        before:
+          type: string
+        all:
+          type: boolean
+        own_prefix:
+          type: string
+          maxLength: 255
+        own_channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+        force_prefix:
+          type: boolean
+        forget_channels:
+          type: boolean
+        block:
+          type: boolean
+        reason:
+          type: string
+          minLength: 0
+          maxLength: 256
+        operator:
+          type: string
+          minLength: 0
+          maxLength: 256
+        erase:
+          type: boolean
+          description: It must be true or absent.
+        salt:
+          type: string
+          description: >-
+            32 random hex digits in lower case. Choose a new one for each erasure, and save it before the first request: no node
+            keeps it. `since` and `before` must be absolute times.
+          example: 00112233445566778899aabbccddeeff
+      required:
+      - salt
     UserBlock:
       type: object
       properties:

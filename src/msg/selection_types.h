@@ -91,6 +91,10 @@ struct msg_delete_job {
     bool is_elsewhere;                /* the id belongs to another slot */
     struct bytes recorded_channel_id; /* the id, while a delete record of the job has it; otherwise empty */
     bool is_damaged;                  /* only `job` is set besides */
+    /* Of a finished job that forgets all channels with a prefix: those that existed when it began, and still did at its
+     * end, because they had got a new message. A node that answers for another one says this only at level 3. */
+    bool knows_left_channels;
+    uint64_t left_channels;
 };
 
 /* Returns a selection with all that the slot knows about the channels of a job, for consumer_is_concerned. An ended job
@@ -166,6 +170,8 @@ struct msg_jobs_query {
     uint64_t released_index;  /* outside_released_index */
     struct msg_period recent; /* AWAITED: a proof of this period is recent. The node that answers sets it */
     bool skips_damaged;       /* a damaged job does not fail the query: see msg_delete_jobs.has_damaged */
+    bool is_level_3;          /* the cluster has reached that level */
+    bool is_remote;           /* another node has sent the query */
     /* For lists in pages: */
     struct bytes operator_name;    /* only the jobs of this operator; empty: of all */
     struct msg_job_sort_key below; /* only the jobs below this sort key */

@@ -104,18 +104,43 @@ static void print_server_errors(struct client_reply *reply, const struct why *wh
     }
 }
 
-enum err ctl_poll_quietly(struct ctl *ctl, const struct client_request *request, struct client_reply *reply,
-                          struct why *why)
+/* During an upgrade, only some nodes have the routes of this version. */
+static bool lacks_route(const struct client_reply *reply)
+{
+    json_t *problem = NULL;
+    if ((reply->status != 404 && reply->status != 405) ||
+        jtree_parse(buf_bytes(&reply->body), &problem, /* why */ NULL) != OK)
+        return false;
+    const char *code = jtree_get_text(problem, "code", "");
+    bool ret = strcmp(code, err_slug(ERR_NO_ROUTE)) == 0 || strcmp(code, err_slug(ERR_METHOD_NOT_ALLOWED)) == 0;
+    json_decref(problem);
+    return ret;
+}
+
+static enum err call_patiently(struct ctl *ctl, const struct client_request *request, struct client_reply *reply,
+                               struct why *why)
 {
     enum { ELECTION_PATIENCE_MS = 5000, RETRY_PAUSE_MS = 200 };
-    uint64_t retry_until_ms = clock_mono_ms() + ELECTION_PATIENCE_MS;
+    assert(request->may_repeat || request->method == CLIENT_GET);
+    uint64_t retry_until_ms = 0;
+    for (bool has_been_in_doubt = false;; ctl_sleep_ms(RETRY_PAUSE_MS)) {
+        enum err err = client_call(ctl->client, request, reply, why);
+        bool is_in_doubt =
+            request->method != CLIENT_GET && (err == ERR_OUTCOME_UNKNOWN || (err == OK && reply->status == 504));
+        bool is_outdated = err == OK && lacks_route(reply);
+        has_been_in_doubt |= is_in_doubt;
+        if (is_outdated)
+            client_skip_server(ctl->client);
+        if (retry_until_ms == 0)
+            retry_until_ms = clock_mono_ms() + ELECTION_PATIENCE_MS;
+        if ((is_in_doubt || is_outdated || (err == OK && reply->status == 503)) && clock_mono_ms() < retry_until_ms)
+            continue;
 
-    enum err err = client_call(ctl->client, request, reply, why);
-    while (err == OK && reply->status == 503 && clock_mono_ms() < retry_until_ms) {
-        ctl_sleep_ms(RETRY_PAUSE_MS);
-        err = client_call(ctl->client, request, reply, why);
+        if (has_been_in_doubt && !is_in_doubt && (err != OK || ctl_code_of_status(reply->status) != CTL_OK))
+            return why_set(why, ERR_OUTCOME_UNKNOWN,
+                           "the request failed, but an earlier attempt may have been applied");
+        return err;
     }
-    return err;
 }
 
 /* Sends a request, prints any error, and returns the exit code. is_poll: a 503 is retried, as ctl_poll describes. */
@@ -123,8 +148,7 @@ static int call_and_report(struct ctl *ctl, const struct client_request *request
                            struct client_reply *reply)
 {
     struct why why = {0};
-    enum err err =
-        is_poll ? ctl_poll_quietly(ctl, request, reply, &why) : client_call(ctl->client, request, reply, &why);
+    enum err err = is_poll ? call_patiently(ctl, request, reply, &why) : client_call(ctl->client, request, reply, &why);
     int code = err != OK ? ctl_code_of_error(err) : ctl_code_of_status(reply->status);
 
     /* If there was no reply, or only a 503, client_call may have tried several servers. Print what went wrong with
@@ -148,6 +172,14 @@ static int call_and_report(struct ctl *ctl, const struct client_request *request
 int ctl_call(struct ctl *ctl, const struct client_request *request, struct client_reply *reply)
 {
     return call_and_report(ctl, request, /* is_poll */ false, reply);
+}
+
+int ctl_call_patiently(struct ctl *ctl, const struct client_request *request, struct client_reply *reply)
+{
+    int code = call_and_report(ctl, request, /* is_poll */ true, reply);
+    if (code == CTL_REFUSED && lacks_route(reply))
+        ctl_notice("the nodes are older than this lethectl: add an upgraded one to --server, or use their lethectl");
+    return code;
 }
 
 /* Gets and parses the JSON document at `path`, and prints any error. is_poll: a 503 is retried for a while.

@@ -175,9 +175,9 @@ int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_json
 /* Like ctl_get, for a command that asks again and again while it waits. A 503 is retried for five seconds, so that the
  * election of a leader does not end the wait. */
 int ctl_poll(struct ctl *ctl, const char *path, json_t **ret_json);
-/* Like client_call, but retries a 503 as ctl_poll does. Prints nothing. */
-enum err ctl_poll_quietly(struct ctl *ctl, const struct client_request *request, struct client_reply *reply,
-                          struct why *why);
+/* Like ctl_call, for a request that may be repeated. For as long as ctl_poll, it repeats it after a 503, after an
+ * unknown outcome, and at the next server if a node lacks the route. */
+int ctl_call_patiently(struct ctl *ctl, const struct client_request *request, struct client_reply *reply);
 /* Like ctl_get, but prints no errors. Returns the HTTP status, or 0 if there was no valid reply. *ret_json is set
  * only with status 200. */
 int ctl_get_quietly(struct ctl *ctl, const char *path, json_t **ret_json);

@@ -13,7 +13,7 @@
 
 enum { POLL_FIRST_MS = 100, POLL_MAX_MS = 1000 };
 
-bool ctl_job_has_ended(const json_t *job)
+static bool ctl_job_has_ended(const json_t *job)
 {
     const char *state = jtree_get_text(job, "state", "?");
     return strcmp(state, "queued") != 0 && strcmp(state, "running") != 0;
@@ -59,7 +59,9 @@ void ctl_append_period(const json_t *job, struct buf *out)
     }
 }
 
-void ctl_append_job_summary(const json_t *job, bool draws_bar, struct buf *out)
+/* Appends a line about a job, without a newline: its state, its progress, and what it waits for. With draws_bar, the
+ * progress is drawn as a bar. */
+static void ctl_append_job_summary(const json_t *job, bool draws_bar, struct buf *out)
 {
     uint64_t eta_ms = jtree_get_u64(job, "eta_ms", 0);
     int percent = ctl_job_percent(job); /* 0: no progress to show */
@@ -74,8 +76,9 @@ void ctl_append_job_summary(const json_t *job, bool draws_bar, struct buf *out)
     }
 
     /* A delete job counts the messages that it has deleted, and those that a legal hold has made it keep. */
+    uint64_t messages = jtree_get_u64(job, "total_message_count", jtree_get_u64(job, "message_count", 0));
     if (json_object_get(job, "message_count") != NULL)
-        buf_printf(out, ", %s deleted", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
+        buf_printf(out, ", %s deleted", client_plural(messages, "message").text);
     ctl_append_period(job, out);
     if (jtree_get_u64(job, "held_message_count", 0) > 0)
         buf_printf(out, ", %" PRIu64 " kept by a legal hold", jtree_get_u64(job, "held_message_count", 0));
@@ -94,7 +97,8 @@ void ctl_append_job_summary(const json_t *job, bool draws_bar, struct buf *out)
     append_blockers(job, out);
 }
 
-int ctl_code_of_ended_job(const json_t *job)
+/* Returns the exit code for a job that has ended, and prints an error unless its state is "done". */
+static int ctl_code_of_ended_job(const json_t *job)
 {
     const char *state = jtree_get_text(job, "state", "?");
     const char *detail = jtree_get_text(job, "detail", "");

@@ -19,12 +19,6 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job);
  * reports no progress while a node is down, although the other nodes delete the messages. */
 int ctl_job_percent(const json_t *job);
 
-bool ctl_job_has_ended(const json_t *job);
-/* Returns the exit code for a job that has ended, and prints an error unless its state is "done". */
-int ctl_code_of_ended_job(const json_t *job);
-/* Appends a line about a job, without a newline: its state, its progress, and what it waits for. With draws_bar, the
- * progress is drawn as a bar. */
-void ctl_append_job_summary(const json_t *job, bool draws_bar, struct buf *out);
 /* Appends " since TIME" and " before TIME", if the job deletes only the messages of such a period. */
 void ctl_append_period(const json_t *job, struct buf *out);
 

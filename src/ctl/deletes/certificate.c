@@ -35,12 +35,12 @@ int ctl_run_certificate_get(struct ctl *ctl)
     /* words[0] is ID. The id of a delete begins with a digit ("3-7"); that of a job does not
      * ("delete-0123456789abcdef"). */
     bool is_delete = ctl->words[0][0] >= '0' && ctl->words[0][0] <= '9';
-    buf_append_string(&path, is_delete ? "/v1/deletes/" : "/v1/jobs/");
+    buf_append_string(&path, is_delete ? "/v1/deletes/" : "/v1/erasures/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
     buf_append_string(&path, "/certificate");
 
     const struct client_request request = {.method = CLIENT_GET, .path = buf_string(&path), .may_repeat = true};
-    int code = ctl_call(ctl, &request, &reply);
+    int code = ctl_call_patiently(ctl, &request, &reply);
     if (code == CTL_OK)
         code = ctl_write(buf_bytes(&reply.body));
 
@@ -468,13 +468,8 @@ static int write_finding_text(const struct ctl *ctl, const struct finding *findi
     return ctl_write_and_free(&out);
 }
 
-static uint64_t backups_gone_ms(const struct finding *finding, const struct erase_report *report)
-{
-    return summary_sum(&finding->proof).ended_ms + report->backups_kept_ms;
-}
-
 /* Appends who has confirmed a valid erasure besides the nodes, and when its messages leave the backups. */
-static void append_confirmations(const struct finding *finding, const struct erase_report *report, struct buf *out)
+static void append_confirmations(const struct finding *finding, const json_t *erasure, struct buf *out)
 {
     bool has_consumers = false;
     for (uint32_t i = 0; i < finding->proof.count; i++)
@@ -483,19 +478,20 @@ static void append_confirmations(const struct finding *finding, const struct era
     buf_append_string(out, has_consumers ? "all have confirmed" : "none is registered for these channels");
 
     summary_begin_line("Backups:", out);
-    if (report->backups_kept_ms == 0) {
+    uint64_t gone_ms = jtree_get_u64(erasure, "backups_gone_at", 0);
+    if (gone_ms == 0) {
         buf_append_string(out, "there is no schedule; remove any older backups yourself");
         return;
     }
     char time[CLOCK_TEXT_SIZE];
-    clock_format(backups_gone_ms(finding, report), time);
+    clock_format(gone_ms, time);
     buf_printf(out, "no restore shows the messages; the schedule removes their last backup by %.*s (UTC)",
                (int)strcspn(time, "T"), time);
 }
 
 /* Prints the result of `erase`: a few lines about the proof in the file `path`, and then the verdict. */
 static int write_erasure_text(const struct ctl *ctl, const struct finding *finding, const char *path,
-                              const struct erase_report *report)
+                              const json_t *erasure)
 {
     struct buf out = BUF_INIT;
     if (ctl->flags.is_verbose)
@@ -503,7 +499,7 @@ static int write_erasure_text(const struct ctl *ctl, const struct finding *findi
     else if (finding->verdict == VERDICT_VALID)
         summary_append_subject(&finding->proof, finding->matched_names, &out);
     if (finding->verdict == VERDICT_VALID)
-        append_confirmations(finding, report, &out);
+        append_confirmations(finding, erasure, &out);
 
     summary_begin_line("Proof:", &out);
     buf_append_string(&out, "keep ");
@@ -511,9 +507,8 @@ static int write_erasure_text(const struct ctl *ctl, const struct finding *findi
     buf_append_string(&out, " and its " CTL_SALT_SUFFIX " file, which alone shows whom it is for");
     buf_append_string(&out, ctl->flags.keys == NULL ? "; the keys were not compared with saved ones\n" : "\n");
     append_heading(ctl, finding, &out);
-    if (finding->verdict == VERDICT_VALID && report->own_channels_left > 0)
-        buf_printf(&out, "INCOMPLETE: %s still there; to close the case, repeat the command with another --file.\n",
-                   report->own_channels_left == 1 ? "an own channel is" : "own channels are");
+    if (finding->verdict == VERDICT_VALID && strcmp(jtree_get_text(erasure, "state", ""), "incomplete") == 0)
+        buf_printf(&out, "INCOMPLETE: %s, with another --file.\n", jtree_get_text(erasure, "summary", ""));
 
     int code = ctl_write(bytes_of(out.data + 1, out.len - 1)); /* without the line end that begins the first line */
     buf_done(&out);
@@ -522,7 +517,7 @@ static int write_erasure_text(const struct ctl *ctl, const struct finding *findi
 
 /* Prints the finding as JSON. `document`, the text of the certificate, is included if its signatures are valid. */
 static int write_finding_json(const struct ctl *ctl, const struct finding *finding, struct bytes document,
-                              const struct erase_report *report)
+                              const json_t *erasure)
 {
     struct buf json = BUF_INIT;
     buf_put_u8(&json, '{');
@@ -539,14 +534,20 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
         jwrite_member_text(&json, "detail", finding->why.text);
     jwrite_member_bool(&json, "keys_checked", finding->verdict == VERDICT_VALID && ctl->flags.keys != NULL);
     jwrite_member_bool(&json, "names_checked", finding->matched_names != NULL);
-    if (report != NULL && report->leftovers != NULL) {
-        jwrite_key(&json, "named_channels");
-        jtree_append(&json, report->leftovers);
+    static const char *const passed_on[] = {"id",
+                                            "state",
+                                            "named_channels",
+                                            "own_channels_left_count",
+                                            "backups_gone_at",
+                                            "newer_message_count",
+                                            "newer_own_channel_count"};
+    for (size_t i = 0; i < ARRAY_LEN(passed_on); i++) {
+        const json_t *value = json_object_get(erasure, passed_on[i]);
+        if (value != NULL) {
+            jwrite_key(&json, passed_on[i]);
+            jtree_append(&json, value);
+        }
     }
-    if (report != NULL && ctl->flags.own_prefix != NULL)
-        jwrite_member_u64(&json, "own_channels_left_count", report->own_channels_left);
-    if (report != NULL && report->backups_kept_ms > 0 && finding->has_valid_signatures)
-        jwrite_member_u64(&json, "backups_gone_at", backups_gone_ms(finding, report));
 
     struct arena arena;
     arena_init(&arena);
@@ -585,7 +586,7 @@ int ctl_read_keys(const struct ctl *ctl, struct buf *keys)
     return code;
 }
 
-int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, const struct erase_report *report)
+int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, const json_t *erasure)
 {
     struct buf document = BUF_INIT;
     struct why why = {.text = ""};
@@ -602,12 +603,12 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
     parse_and_check_signatures(buf_bytes(&document), &arena, &finding);
     int code = finding.verdict == VERDICT_VALID ? check_names(ctl, path, &arena, &finding) : CTL_OK;
     if (finding.verdict == VERDICT_VALID)
-        check_keys(ctl, keys, /* is_from_cluster */ report != NULL, &finding);
+        check_keys(ctl, keys, /* is_from_cluster */ erasure != NULL, &finding);
 
     if (code == CTL_OK && ctl->is_json)
-        code = write_finding_json(ctl, &finding, buf_bytes(&document), report);
+        code = write_finding_json(ctl, &finding, buf_bytes(&document), erasure);
     else if (code == CTL_OK)
-        code = report == NULL ? write_finding_text(ctl, &finding) : write_erasure_text(ctl, &finding, path, report);
+        code = erasure == NULL ? write_finding_text(ctl, &finding) : write_erasure_text(ctl, &finding, path, erasure);
     arena_done(&arena);
     buf_done(&document);
     return code == CTL_OK ? (int)verdicts[finding.verdict].code : code;
@@ -618,7 +619,7 @@ int ctl_run_certificate_verify(struct ctl *ctl)
     struct buf keys = BUF_INIT;
     int code = read_key_file(ctl, &keys); /* if it has no keys, the verdict says so */
     if (code == CTL_OK)
-        code = ctl_verify_certificate(ctl, ctl->words[0], buf_bytes(&keys), /* report */ NULL);
+        code = ctl_verify_certificate(ctl, ctl->words[0], buf_bytes(&keys), /* erasure */ NULL);
     buf_done(&keys);
     return code;
 }

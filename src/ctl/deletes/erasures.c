@@ -40,15 +40,6 @@ static int fetch_erasures(struct ctl *ctl, json_t *erasures)
     return code;
 }
 
-static const char *state_of(const json_t *erasure)
-{
-    if (jtree_get_bool(erasure, "held", false))
-        return "held";
-    if (!jtree_get_bool(erasure, "applied_everywhere", false))
-        return "applying";
-    return jtree_get_bool(erasure, "purged_everywhere", false) ? "confirming" : "purging";
-}
-
 /* Appends, for example, "node 3 (it is down), consumer search". */
 static void append_waits(const json_t *erasure, struct buf *out)
 {
@@ -84,7 +75,7 @@ static void add_row(struct client_table *table, const json_t *erasure)
     ctl_add_text(table, erasure, "operator");
     ctl_add_text(table, erasure, "reason");
     client_table_add(table, buf_bytes(&messages));
-    client_table_addf(table, "%s", state_of(erasure));
+    client_table_addf(table, "%s", jtree_get_text(erasure, "state", "open"));
     client_table_add(table, buf_bytes(&waits));
     buf_done(&started);
     buf_done(&messages);

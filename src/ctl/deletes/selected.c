@@ -65,7 +65,8 @@ static void append_parts(const struct ctl *ctl, const json_t *counts, struct buf
     append_examples(counts, other_channels, out);
 }
 
-void selected_append_counts(const struct ctl *ctl, const json_t *counts, struct buf *out)
+/* Appends a text such as "12 messages of ann in 3 channels, 4.5 KiB", from the reply to a count or a dry run. */
+static void append_counts(const struct ctl *ctl, const json_t *counts, struct buf *out)
 {
     char size[CLIENT_COUNT_SIZE];
     bool has_parts = json_object_get(counts, "own_channels") != NULL;
@@ -141,7 +142,7 @@ static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
         return ctl_write_tree(ctl, counts, /* list */ NULL);
 
     buf_append_string(&out, verb);
-    selected_append_counts(ctl, counts, &out);
+    append_counts(ctl, counts, &out);
     if (jtree_get_bool(counts, "blocked", false))
         buf_append_string(&out, "; new messages are refused");
     append_held(counts, &out);
@@ -159,7 +160,7 @@ static int confirm_job(struct ctl *ctl, const char *verb, const json_t *counts, 
     struct buf text = BUF_INIT;
     ctl_report_unmatched(ctl, counts);
     buf_append_string(&text, verb);
-    selected_append_counts(ctl, counts, &text);
+    append_counts(ctl, counts, &text);
     if (ctl->flags.is_blocking)
         buf_append_string(&text, ctl->flags.own_prefix != NULL ? "\nThe user's new messages will be refused."
                                                                : ", and refuse new ones");

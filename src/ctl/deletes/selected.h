@@ -7,8 +7,6 @@
 
 #define SELECTED_DELETE_PATH "/v1/messages:delete"
 
-/* Appends a text such as "12 messages of ann in 3 channels, 4.5 KiB", from the reply to a count or a dry run. */
-void selected_append_counts(const struct ctl *ctl, const json_t *counts, struct buf *out);
 /* Builds the body of a delete request from the selector, which is borrowed, and the flags. extra_option, if not
  * NULL, names one more member to set to true, such as "dry_run". */
 json_t *selected_delete_body(const struct ctl_flags *flags, json_t *selector, const char *extra_option);

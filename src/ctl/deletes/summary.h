@@ -39,15 +39,9 @@ void summary_append_details(const struct certificate *certificate, struct buf *o
 int ctl_read_salt(const char *path, struct buf *salt);
 /* Reads the file that --keys names, if that flag is given. Prints errors. */
 int ctl_read_keys(const struct ctl *ctl, struct buf *keys);
-/* What `erase` knows beyond the proof. */
-struct erase_report {
-    const json_t *leftovers;    /* leftovers.h; may be NULL */
-    uint64_t backups_kept_ms;   /* how long after the erasure a backup may have its messages; 0: there is no schedule */
-    uint64_t own_channels_left; /* the own channels that still have messages, or their names */
-};
 /* Checks the proof in a file as `certificate verify` does, and prints the result. `keys` comes from ctl_read_keys.
- * `report` is NULL, unless the proof was just received from the cluster. It is then trusted without --keys, and the
- * output is short and ends with the verdict. */
-int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, const struct erase_report *report);
+ * `erasure` is NULL, or the reply of POST /v1/erasures that has just brought the proof. The proof is then trusted
+ * without --keys, and the output is short and ends with the verdict. */
+int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys, const json_t *erasure);
 
 #endif

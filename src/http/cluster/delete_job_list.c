@@ -151,36 +151,64 @@ static enum err add_slot_candidates(struct request *req, struct slot_scan *scan,
 /* Returns whether all slots have finished the job, and all consumers that it concerns have confirmed it. */
 static bool is_confirmed(const struct delete_job_listing *listing, const struct job_sum *job)
 {
-    return job_sum_finished_count(job) == job_all_slots_count(&listing->reading) && job->unconfirmed_count == 0;
+    return job_sum_finished_count(job) == job_sum_all_parts_count(&listing->reading, job) &&
+           job->unconfirmed_count == 0;
 }
 
-/* Called for each candidate after step 2. `job` sums up its parts from all slots. Adds the job to the page if it
- * matches the client's filter. */
-static void list_job_if_selected(struct request *req, struct delete_job_listing *listing, const struct job_sum *job)
+/* Describes a job for the list. The caller owns ret->details. Returns false if the job must be left out: its record has
+ * expired, the client's token may not see it, or its state is unknown, because a slot could not be read. */
+static bool describe_job(const struct delete_job_listing *listing, const struct job_sum *job, struct job_view *ret)
 {
     const struct job_reading *reading = &listing->reading;
-    if (job->has_damaged_part) {
+    if (!job_sum_is_visible(reading, job) || job_sum_is_state_unknown(reading, job))
+        return false;
+
+    /* list->add applies the filter. The filter "open" also selects a job that has ended but is not yet purged and
+     * confirmed, unless the job was cancelled. */
+    *ret = job_sum_view(reading, job);
+    bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job) &&
+                      job->unreleased_count == 0;
+    ret->awaits_purge_or_confirmation = ret->state != NODE_JOB_CANCELLED && !is_settled;
+
+    /* If the consumers could not be read, it is unknown whether they have confirmed the job. */
+    json_object_set_new(ret->details, "confirmed_everywhere",
+                        listing->has_consumers ? json_boolean(is_confirmed(listing, job)) : json_null());
+    return true;
+}
+
+/* Returns whether the client's filter selects the job without its partner. The job is then among the candidates. */
+static bool is_selected_alone(const struct delete_job_listing *listing, const struct job_sum *job)
+{
+    struct job_view view;
+    if (!describe_job(listing, job, &view))
+        return false;
+    json_decref(view.details);
+    return job_list_selects(listing->list, &view);
+}
+
+/* Called for each candidate after step 2. Adds the job to the page if it matches the client's filter.
+ *
+ * One or both jobs of a case can be candidates, but the case is listed once: in the place of the user's job if that is
+ * certain to be one, and otherwise in the place of its partner. */
+static void list_job_if_selected(struct request *req, struct delete_job_listing *listing, uint32_t at)
+{
+    const struct job_sum *job = &listing->reading.sums[at], *partner = &listing->reading.partner_sums[at];
+    if (job->has_damaged_part || partner->has_damaged_part) {
         mark_list_incomplete(req, listing, damaged_text);
         return;
     }
 
-    /* Leave out a job whose record has expired, or which the client's token may not see. Also leave it out if its state
-     * is unknown, because a slot could not be read. */
-    if (!job_sum_is_visible(reading, job) || job_sum_is_state_unknown(reading, job))
-        return;
+    struct job_sum whole = job_sum_join(&listing->reading, job, partner);
+    if (whole.has_partner && job_sum_parts_count(partner) > 0) {
+        bool is_of_user = !job_sum_is_of_own_channels(job);
+        if (is_selected_alone(listing, is_of_user ? job : partner) != is_of_user)
+            return;
+        if (!is_of_user)
+            whole = job_sum_join(&listing->reading, /* job */ partner, /* partner */ job);
+    }
 
-    /* list->add applies the filter. The filter "open" also selects a job that has ended but is not yet purged and
-     * confirmed, unless the job was cancelled. */
-    struct job_view view = job_sum_view(reading, job);
-    bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job) &&
-                      job->unreleased_count == 0;
-    view.awaits_purge_or_confirmation = view.state != NODE_JOB_CANCELLED && !is_settled;
-
-    /* If the consumers could not be read, it is unknown whether they have confirmed the job. */
-    json_object_set_new(view.details, "confirmed_everywhere",
-                        listing->has_consumers ? json_boolean(is_confirmed(listing, job)) : json_null());
-
-    if (listing->list->add(req, listing->list, &view))
+    struct job_view view;
+    if (describe_job(listing, &whole, &view) && listing->list->add(req, listing->list, &view))
         listing->listed_count++;
 }
 
@@ -220,7 +248,7 @@ static void on_parts_read(struct request *req)
         mark_list_incomplete(req, listing, listing->reading.failed_call.why.text);
 
     while (examined_count < listing->candidates_count && listing->listed_count < listing->list->limit)
-        list_job_if_selected(req, listing, &listing->reading.sums[examined_count++]);
+        list_job_if_selected(req, listing, examined_count++);
     end_round(req, listing, examined_count);
 }
 

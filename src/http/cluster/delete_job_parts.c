@@ -7,6 +7,8 @@
 
 #include "base/job_names.h"
 #include "http/request/access.h"
+#include "sys/clock.h"
+#include "wire/level.h"
 
 /* ---- reading ---------------------------------------------------------------------------------- */
 
@@ -28,14 +30,16 @@ const struct consumer_progress *job_parts_consumer_progress(struct job_reading *
     return progress;
 }
 
-/* Called by the scan for each slot: builds the query for the slot's parts of the jobs in reading->ids. */
+/* Called by the scan for each slot: builds the query for the slot's parts of the jobs in reading->asked_ids. */
 static void build_parts_query(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     struct job_reading *reading = (struct job_reading *)scan;
     (void)limit;
     *ret = (struct msg_query){
         .kind = MSG_QUERY_DELETE_JOBS,
-        .jobs = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = reading->ids, .ids_count = reading->ids_count}};
+        .jobs = {
+            .slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = reading->asked_ids, .ids_count = reading->asked_count}};
+    ret->jobs.is_level_3 = node_level_is_reached(http_node(reading->req->http), WIRE_LEVEL_3);
     ret->jobs.skips_damaged = reading->skips_damaged;
     /* Given how far each consumer has come, the slot also answers whether its parts are confirmed. */
     if (reading->consumers != NULL) {
@@ -89,6 +93,10 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
         job->unpurged_count += !part->is_purged_everywhere;
         job->unconfirmed_count += !part->is_confirmed;
     }
+    if (part->slot == 0)
+        job->slot_0_index = part->log_index;
+    job->left_channels += part->left_channels;
+    job->may_have_left_more |= !part->knows_left_channels;
     job->has_old_part |= part->is_old;
     job->deletes += part->deletes;
     job->messages += part->messages;
@@ -121,52 +129,62 @@ static bool is_unreleased(const struct job_reading *reading, const struct msg_de
            outside_released_index(&reading->consumers->outside, history, reading->scan.slot);
 }
 
-/* Called by the scan when a slot has answered: adds its parts to reading->sums. */
+void job_parts_note_failure(struct job_reading *reading, enum err err, const struct why *why)
+{
+    if (reading->is_reading_partners && reading->unreadable_slots_count > 0) /* probably the same slot again */
+        return;
+    if (reading->unreadable_slots_count++ > 0)
+        return;
+    reading->failed_call = *slot_scan_call(&reading->scan);
+    reading->failed_call.err = err;
+    reading->failed_call.why = *why;
+}
+
+/* Called by the scan when a slot has answered: adds its parts to reading->sums, or to reading->partner_sums. */
 static enum err add_slot_parts(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct job_reading *reading = (struct job_reading *)scan;
-    const struct node_call *call = slot_scan_call(scan);
+    const struct bytes *ids = reading->is_reading_partners ? reading->partner_ids : reading->ids;
+    struct job_sum *sums = reading->is_reading_partners ? reading->partner_sums : reading->sums;
     struct msg_answer answer;
     struct arena arena = request_new_arena(req);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
-    if (err != OK && reading->unreadable_slots_count++ == 0) {
-        reading->failed_call = *call;
-        reading->failed_call.err = err;
-        reading->failed_call.why = *why;
-    }
+    if (err != OK)
+        job_parts_note_failure(reading, err, why);
 
-    /* Match the parts in the answer with reading->ids. Both are in the same order, but the answer omits the jobs that
+    /* Match the parts in the answer with the ids. Both are in the same order, but the answer omits the jobs that
      * this slot does not have. */
-    for (uint32_t i = 0, next_part = 0; err == OK && i < reading->ids_count && next_part < answer.delete_jobs.count;
-         i++) {
-        const struct msg_delete_job *part = &answer.delete_jobs.items[next_part];
-        if (!bytes_is_equal(part->job, reading->ids[i]))
+    for (uint32_t i = 0, next_part = 0; err == OK && i < reading->ids_count; i++) {
+        if (next_part == answer.delete_jobs.count || !bytes_is_equal(answer.delete_jobs.items[next_part].job, ids[i])) {
+            sums[i].is_missing_in_a_slot = true;
             continue;
-        next_part++;
-        reading->sums[i].has_damaged_part |= part->is_damaged;
+        }
+        const struct msg_delete_job *part = &answer.delete_jobs.items[next_part++];
+        sums[i].has_damaged_part |= part->is_damaged;
         if (part->is_damaged || !may_client_see_job(req, part))
             continue;
-        add_part(req, &reading->sums[i], part);
-        reading->sums[i].unreleased_count += is_unreleased(reading, part);
+        add_part(req, &sums[i], part);
+        sums[i].unreleased_count += is_unreleased(reading, part);
         if (reading->on_part != NULL)
-            reading->on_part(reading, part);
+            reading->on_part(reading, i, part);
     }
 
     arena_done(&arena);
     return OK;
 }
 
-void job_parts_read(struct request *req, request_handler *next)
+/* Asks all slots for the jobs in `ids`, which has reading->ids_count items. Empty ones are left out. */
+static void scan_slots(struct request *req, const struct bytes *ids, request_handler *next)
 {
     struct job_reading *reading = req->state;
-    assert(reading->ids_count >= 1 && reading->ids_count <= MSG_JOBS_PAGE_MAX);
-    reading->req = req;
-    reading->unreadable_slots_count = 0;
-
-    /* Free the sums of the previous read, with their strings. A request that waits reads its job many times, and
-     * must not grow each time. */
-    arena_done(request_scratch(req)); /* leaves the arena empty and usable */
-    reading->sums = arena_zero(request_scratch(req), reading->ids_count * sizeof(*reading->sums));
+    reading->asked_count = 0;
+    for (uint32_t i = 0; i < reading->ids_count; i++)
+        if (ids[i].len > 0)
+            reading->asked_ids[reading->asked_count++] = ids[i];
+    if (reading->asked_count == 0) {
+        next(req);
+        return;
+    }
 
     const struct slot_scan scan = {.end_slot = node_slot_count(http_node(req->http)),
                                    .consistency = NODE_LINEARIZABLE,
@@ -178,15 +196,82 @@ void job_parts_read(struct request *req, request_handler *next)
     slot_scan_restart(req, &reading->scan, scan);
 }
 
+static void read_partners(struct request *req)
+{
+    struct job_reading *reading = req->state;
+    reading->is_reading_partners = true;
+    req->timeout_start_ms = clock_mono_ms();
+    scan_slots(req, reading->partner_ids, reading->next);
+}
+
+static void on_named_jobs_read(struct request *req)
+{
+    struct job_reading *reading = req->state;
+    reading->partner_ids[0] = reading->given_partner_id;
+    job_partners_find(req, read_partners);
+}
+
+void job_parts_read(struct request *req, request_handler *next)
+{
+    struct job_reading *reading = req->state;
+    uint32_t count = reading->ids_count;
+    assert(count >= 1 && count <= MSG_JOBS_PAGE_MAX);
+    reading->req = req;
+    reading->next = next;
+    reading->unreadable_slots_count = 0;
+    reading->is_reading_partners = false;
+
+    /* Free the sums of the previous read, with their strings. A request that waits reads its job many times, and
+     * must not grow each time. */
+    arena_done(request_scratch(req)); /* leaves the arena empty and usable */
+    reading->sums = arena_zero(request_scratch(req), count * sizeof(*reading->sums));
+    reading->partner_sums = arena_zero(request_scratch(req), count * sizeof(*reading->partner_sums));
+    reading->partner_ids = arena_zero(request_scratch(req), count * sizeof(*reading->partner_ids));
+    reading->asked_ids = arena_zero(request_scratch(req), count * sizeof(*reading->asked_ids));
+    scan_slots(req, reading->ids, reading->skips_partners ? next : on_named_jobs_read);
+}
+
 /* ---- what the parts add up to ----------------------------------------------------------------- */
+
+uint32_t job_sum_all_parts_count(const struct job_reading *reading, const struct job_sum *job)
+{
+    return node_slot_count(http_node(reading->req->http)) * (job->has_partner ? 2 : 1);
+}
+
+bool job_sum_is_of_own_channels(const struct job_sum *job)
+{
+    const struct selection *selection = &job->sample.selection;
+    return selection->case_id.len > 0 && selection->from_uid.len == 0 &&
+           (selection->withheld & SELECTION_FROM_UID) == 0;
+}
+
+struct job_sum job_sum_join(const struct job_reading *reading, const struct job_sum *job, const struct job_sum *partner)
+{
+    struct job_sum ret = *job;
+    if (job->sample.selection.case_id.len == 0 ||
+        (job_sum_may_have_expired(reading, job) && !job_sum_is_visible(reading, partner)))
+        return ret;
+
+    ret.has_partner = true;
+    for (uint32_t state = 0; state < DELETE_JOB_STATES; state++)
+        ret.parts_by_state[state] += partner->parts_by_state[state];
+    ret.unapplied_count += partner->unapplied_count;
+    ret.unpurged_count += partner->unpurged_count;
+    ret.unconfirmed_count += partner->unconfirmed_count;
+    ret.unreleased_count += partner->unreleased_count;
+    ret.partner_messages = partner->messages;
+    ret.held_messages += partner->held_messages;
+    ret.ended_ms = MAX(ret.ended_ms, partner->ended_ms);
+    ret.has_old_part |= partner->has_old_part;
+    return ret;
+}
 
 static bool is_in_all_slots(const struct job_reading *reading, const struct job_sum *job)
 {
-    return job_sum_parts_count(job) == job_all_slots_count(reading);
+    return job_sum_parts_count(job) == job_sum_all_parts_count(reading, job);
 }
 
-/* Returns whether the job is so old that slots may have removed their records of it. */
-static bool may_have_expired(const struct job_reading *reading, const struct job_sum *job)
+bool job_sum_may_have_expired(const struct job_reading *reading, const struct job_sum *job)
 {
     return job->has_old_part || job->sample.began_ms < node_kept_from_ms(http_node(reading->req->http));
 }
@@ -207,7 +292,7 @@ bool job_sum_is_visible(const struct job_reading *reading, const struct job_sum 
 
     /* A recent job cannot have expired, so it has not begun everywhere, and is shown. An old job is shown only if it
      * has held parts, which slots keep longer than the others. */
-    return job->parts_by_state[DELETE_JOB_HELD] > 0 || !may_have_expired(reading, job);
+    return job->parts_by_state[DELETE_JOB_HELD] > 0 || !job_sum_may_have_expired(reading, job);
 }
 
 /* Returns whether the request that began the job may still be running. It begins the job in slot 0 first, so other
@@ -235,7 +320,7 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
     /* Held parts are kept longer than the others. So an old held job may be missing from the slots whose parts have
      * expired, and the next check must not take that for a failure. */
     bool is_held = job->parts_by_state[DELETE_JOB_HELD] > 0;
-    if (is_held && may_have_expired(reading, job))
+    if (is_held && job_sum_may_have_expired(reading, job))
         return NODE_JOB_HELD;
 
     /* Some slots lack the job. The request that creates it in each slot is either still at work, or has failed. */
@@ -257,7 +342,7 @@ bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_
 
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job)
 {
-    return job_sum_finished_count(job) == job_all_slots_count(reading) && job->unpurged_count == 0;
+    return job_sum_finished_count(job) == job_sum_all_parts_count(reading, job) && job->unpurged_count == 0;
 }
 
 const char *job_sum_describe_held(const struct job_reading *reading, const struct job_sum *job)
@@ -279,6 +364,7 @@ const char *job_sum_describe_held(const struct job_reading *reading, const struc
 static const char *describe_incomplete(const struct job_reading *reading, const struct job_sum *job)
 {
     char text[sizeof(reading->failed_call.why.text) + 128];
+    uint32_t slots = node_slot_count(http_node(reading->req->http));
     if (reading->unreadable_slots_count > 0)
         snprintf(text, sizeof(text), "%u %s slot %u: %s", reading->unreadable_slots_count,
                  reading->unreadable_slots_count == 1 ? "slot cannot be read, namely" : "slots cannot be read, such as",
@@ -289,7 +375,7 @@ static const char *describe_incomplete(const struct job_reading *reading, const 
         snprintf(text, sizeof(text),
                  "there is no record of the job in %u of %u slots: it did not begin there, or the record "
                  "has expired",
-                 job_all_slots_count(reading) - job_sum_parts_count(job), job_all_slots_count(reading));
+                 MIN(job_sum_all_parts_count(reading, job) - job_sum_parts_count(job), slots), slots);
     else
         return NULL;
     return arena_string(&reading->req->arena, bytes_of_string(text));
@@ -332,6 +418,7 @@ static json_t *delete_details_json(const struct job_sum *job)
     json_t *ret = JTREE_OBJECT(
         {selection_count_users(selected) > 1 ? "from_uids" : "from_uid", has_users ? users_json(selected) : NULL},
         {"message_count", jtree_u64(job->messages)}, {"held_message_count", jtree_u64(job->held_messages)},
+        {"total_message_count", job->has_partner ? jtree_u64(job->messages + job->partner_messages) : NULL},
         {"delete_count", jtree_u64(job->deletes)},
         {"since_timestamp", selected->since_ms != 0 ? jtree_u64(selected->since_ms) : NULL},
         {"before_timestamp", selected->before_ms != 0 ? jtree_u64(selected->before_ms) : NULL},
@@ -361,10 +448,12 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
     /* The progress is `done` of `total` slots. A slot is done if its part has finished, and all its replicas have
      * applied that. A job in the state "held" counts as finished in all slots, even in those whose record of it has
      * expired. */
-    uint32_t finished_slots_count = state == NODE_JOB_HELD ? job_all_slots_count(reading) : job_sum_finished_count(job);
+    uint32_t finished_slots_count =
+        state == NODE_JOB_HELD ? job_sum_all_parts_count(reading, job) : job_sum_finished_count(job);
 
     /* For a running job, items_count tells the client how many slots are not done yet. */
-    uint32_t awaited_slots_count = job->parts_by_state[DELETE_JOB_RUNNING] + job->unapplied_count;
+    uint32_t awaited_slots_count = MIN(job->parts_by_state[DELETE_JOB_RUNNING] + job->unapplied_count,
+                                       node_slot_count(http_node(reading->req->http)));
     return (struct job_view){.id = arena_string(&reading->req->arena, job->sample.job),
                              .kind = "delete_messages",
                              .state = state,
@@ -372,7 +461,7 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
                              .is_erasure = job->sample.erases,
                              .slot = JOB_ALL_SLOTS,
                              .done = finished_slots_count - job->unapplied_count,
-                             .total = job_all_slots_count(reading),
+                             .total = job_sum_all_parts_count(reading, job),
                              .created_ms = job->sample.began_ms,
                              .started_ms = job->sample.began_ms,
                              .ended_ms = state == NODE_JOB_RUNNING ? 0 : job->ended_ms,

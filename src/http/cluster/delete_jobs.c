@@ -32,22 +32,15 @@ struct beginning {
     const struct why *refusal;
     delete_job_begun *next;
     void *caller_state; /* req->state of the caller */
-    bool is_repeated;
+    bool is_repeated, has_sent;
 };
 
 static void return_to_caller(struct request *req)
 {
     const struct beginning *beginning = req->state;
     req->state = beginning->caller_state;
-    beginning->next(req, beginning->is_repeated, beginning->command.delete_job.selection.unmatched_users);
-}
-
-/* Runs when slot 0 has answered DELETE_JOB_SPREAD. An error is ignored: slot 0 then keeps the job among those that may
- * have failed, but a list of jobs asks all slots before it shows one as failed. */
-static void on_spread_recorded(struct request *req)
-{
-    node_call_free_result(&req->call);
-    return_to_caller(req);
+    beginning->next(req, (struct delete_job_start){beginning->is_repeated, beginning->has_sent,
+                                                   beginning->command.delete_job.selection.unmatched_users});
 }
 
 /* Sends a command to slot 0, with a full request timeout of its own. */
@@ -56,16 +49,6 @@ static void send_to_slot_0(struct request *req, const struct command *command, r
     req->timeout_start_ms = clock_mono_ms();
     request_prepare_command(req, &req->call, /* slot */ 0, command_encode(command));
     request_wait_calls(req, &req->call, 1, next);
-}
-
-/* Runs when all slots have begun the job. Records that in slot 0 (DELETE_JOB_SPREAD), which until then lists the job
- * as one that some slot may lack. */
-static void on_begun_everywhere(struct request *req)
-{
-    const struct beginning *beginning = req->state;
-    const struct command spread = {.kind = COMMAND_DELETE_JOB,
-                                   .delete_job = {.step = DELETE_JOB_SPREAD, .job = beginning->command.delete_job.job}};
-    send_to_slot_0(req, &spread, on_spread_recorded);
 }
 
 /* Runs when slot 0 has answered the command that begins the job, and sends that command to the other slots. Replies
@@ -84,7 +67,8 @@ static void on_begun_in_slot_0(struct request *req)
     beginning->command.delete_job.began_ms = req->call.result->job.began_ms;
     beginning->command.delete_job.marks_index = req->call.result->log_index;
     node_call_free_result(&req->call);
-    slot_commands_send(req, &beginning->command, /* first_slot */ 1, on_begun_everywhere);
+    beginning->has_sent = true;
+    slot_commands_send(req, &beginning->command, /* first_slot */ 1, return_to_caller);
 }
 
 /* Sends the command to slot 0. The memory for the other slots is reserved first, so that a request that lacks it is
@@ -113,7 +97,7 @@ static void begin_unless_in_all_slots(struct request *req)
     struct beginning *beginning = req->state;
     beginning->is_repeated = job_sum_parts_count(&beginning->reading.sums[0]) > 0;
     req->is_partly_applied |= beginning->is_repeated;
-    if (job_sum_parts_count(&beginning->reading.sums[0]) < job_all_slots_count(&beginning->reading)) {
+    if (job_sum_parts_count(&beginning->reading.sums[0]) < node_slot_count(http_node(req->http))) {
         begin_in_slot_0(req);
         return;
     }
@@ -126,11 +110,12 @@ void delete_jobs_begin(struct request *req, const struct command *command, bool 
                        delete_job_begun *next)
 {
     struct beginning *beginning = arena_alloc(&req->arena, sizeof(*beginning));
-    *beginning = (struct beginning){.reading = {.ids = &beginning->command.delete_job.job, .ids_count = 1},
-                                    .command = *command,
-                                    .refusal = refusal,
-                                    .next = next,
-                                    .caller_state = req->state};
+    *beginning = (struct beginning){
+        .reading = {.ids = &beginning->command.delete_job.job, .ids_count = 1, .skips_partners = true},
+        .command = *command,
+        .refusal = refusal,
+        .next = next,
+        .caller_state = req->state};
     req->state = beginning;
 
     const struct command_delete_job *job = &command->delete_job;
@@ -142,6 +127,61 @@ void delete_jobs_begin(struct request *req, const struct command *command, bool 
         job_parts_read(req, begin_unless_in_all_slots);
     else
         begin_in_slot_0(req);
+}
+
+/* ---- one step for several jobs ---------------------------------------------------------------- */
+
+struct job_steps {
+    struct command command;
+    const struct bytes *ids;
+    uint32_t left_count;
+    request_handler *next;
+    void *caller_state;
+};
+
+static void send_next_step(struct request *req);
+
+/* An error is ignored: slot 0 then keeps the job among those that may have failed, but a list of jobs asks all slots
+ * before it shows one as failed. */
+static void on_spread_recorded(struct request *req)
+{
+    node_call_free_result(&req->call);
+    send_next_step(req);
+}
+
+static void send_next_step(struct request *req)
+{
+    struct job_steps *steps = req->state;
+    if (steps->left_count == 0) {
+        req->state = steps->caller_state;
+        steps->next(req);
+        return;
+    }
+
+    steps->command.delete_job.job = steps->ids[--steps->left_count];
+    if (steps->command.delete_job.step == DELETE_JOB_SPREAD)
+        send_to_slot_0(req, &steps->command, on_spread_recorded);
+    else
+        slot_commands_send(req, &steps->command, /* first_slot */ 0, send_next_step);
+}
+
+static void send_steps(struct request *req, enum delete_job_step step, const struct bytes *ids, uint32_t count,
+                       request_handler *next)
+{
+    struct job_steps *steps = arena_alloc(&req->arena, sizeof(*steps));
+    *steps = (struct job_steps){{.kind = COMMAND_DELETE_JOB, .delete_job.step = step}, ids, count, next, req->state};
+    req->state = steps;
+    send_next_step(req);
+}
+
+void delete_jobs_record_spread(struct request *req, const struct bytes *ids, uint32_t count, request_handler *next)
+{
+    send_steps(req, DELETE_JOB_SPREAD, ids, count, next);
+}
+
+void delete_jobs_send_cancel(struct request *req, const struct bytes *ids, uint32_t count, request_handler *next)
+{
+    send_steps(req, DELETE_JOB_CANCEL, ids, count, next);
 }
 
 /* ---- reading one job -------------------------------------------------------------------------- */
@@ -163,10 +203,13 @@ struct job_request {
     struct job_reading reading;                   /* must be the first member */
     struct open_part open_parts[SHOWN_SLOTS_MAX]; /* further open parts are left out */
     uint32_t open_parts_count;
-    uint64_t *indexes_to_confirm; /* in the arena; for each slot, the last log index that consumers must confirm */
-    uint64_t *indexes_to_save;    /* likewise, the last log index that a backup must have */
+    struct job_sum whole; /* with its partner */
+    /* In the arena; for the job and its partner, and each slot: the last log index that consumers must confirm */
+    uint64_t *indexes_to_confirm[2];
+    uint64_t *indexes_to_save[2]; /* likewise, the last log index that a backup must have */
     struct confirmations confirmations;
     bool wants_certificate; /* reply with the certificate, not with the job */
+    bool wants_whole_proof; /* with the certificate of its partner */
     enum job_wait wait_for;
     uint64_t wait_until_ms, next_pause_ms; /* the end of the wait, and the pause before the next poll */
     bool has_reread_job;                   /* see on_replicas_answered */
@@ -175,17 +218,21 @@ struct job_request {
 /* Called by job_parts_read for the job's part in the slot reading->scan.slot. Collects what later handlers need in
  * order to say whom the job waits for: the log index that consumers must confirm in this slot, and, if the part is
  * open, an entry in job->open_parts. */
-static void collect_awaited_indexes(struct job_reading *reading, const struct msg_delete_job *part)
+static void collect_awaited_indexes(struct job_reading *reading, uint32_t at, const struct msg_delete_job *part)
 {
     struct job_request *job = (struct job_request *)reading; /* `reading` is its first member */
-    job->indexes_to_confirm[reading->scan.slot] = msg_job_index_to_confirm(part);
-    job->indexes_to_save[reading->scan.slot] = msg_job_index_to_save(part);
+    (void)at;
+    job->indexes_to_confirm[reading->is_reading_partners][reading->scan.slot] = msg_job_index_to_confirm(part);
+    job->indexes_to_save[reading->is_reading_partners][reading->scan.slot] = msg_job_index_to_save(part);
 
     bool is_open = job->wait_for == WAIT_PURGED ? !part->is_purged_everywhere : !part->is_applied_everywhere;
     if (!is_open || part->state == DELETE_JOB_CANCELLED)
         return;
     if (job->open_parts_count >= SHOWN_SLOTS_MAX) /* the reply describes only this many slots */
         return;
+    for (uint32_t i = 0; reading->is_reading_partners && i < job->open_parts_count; i++)
+        if (job->open_parts[i].slot == reading->scan.slot) /* and each of them once */
+            return;
 
     bool has_ended = delete_job_is_finished(part->state);
     uint64_t awaited_index = has_ended ? part->ended_index : MAX(part->log_index, part->last_index);
@@ -202,20 +249,24 @@ static struct job_request *new_job_request(struct request *req)
     struct job_request *job = req->state = arena_zero(&req->arena, sizeof(*job));
     job->reading = (struct job_reading){.ids = &req->name, .ids_count = 1, .on_part = collect_awaited_indexes};
     size_t indexes_size = node_slot_count(http_node(req->http)) * sizeof(uint64_t);
-    job->indexes_to_confirm = arena_zero(&req->arena, indexes_size);
-    job->indexes_to_save = arena_zero(&req->arena, indexes_size);
+    for (uint32_t i = 0; i < ARRAY_LEN(job->indexes_to_save); i++) {
+        job->indexes_to_confirm[i] = arena_zero(&req->arena, indexes_size);
+        job->indexes_to_save[i] = arena_zero(&req->arena, indexes_size);
+    }
     return job;
 }
 
 static const struct job_sum *sum_of(const struct job_request *job)
 {
-    return &job->reading.sums[0];
+    return &job->whole;
 }
 
-/* If the job was not found, replies with an error and returns true. */
-static bool reply_if_missing(struct request *req, const struct job_request *job)
+/* Call it first after each read of the job. If the job was not found, replies with an error and returns true. */
+static bool reply_if_missing(struct request *req, struct job_request *job)
 {
-    if (job_sum_is_visible(&job->reading, sum_of(job)))
+    job->whole = job_sum_join(&job->reading, &job->reading.sums[0], &job->reading.partner_sums[0]);
+    bool lacks_partner = job->whole.sample.selection.case_id.len > 0 && !job->whole.has_partner;
+    if (job_sum_is_visible(&job->reading, sum_of(job)) && !(job->wants_whole_proof && lacks_partner))
         return false;
 
     /* A slot that could not be read may have the job. */
@@ -227,8 +278,11 @@ static bool reply_if_missing(struct request *req, const struct job_request *job)
     /* Each slot removes its record of an old job at its own time. The job counts as missing from the first removal on,
      * so some slots may still have it. */
     struct why why;
-    uint32_t slots = job_all_slots_count(&job->reading), slots_with_job = job_sum_parts_count(sum_of(job));
-    if (slots_with_job > 0)
+    uint32_t slots = node_slot_count(http_node(req->http)), slots_with_job = job_sum_parts_count(&job->reading.sums[0]);
+    if (slots_with_job == slots)
+        why_set(&why, ERR_NOT_FOUND, "the erasure '%.*s' has expired", (int)req->name.len,
+                (const char *)req->name.data);
+    else if (slots_with_job > 0)
         why_set(&why, ERR_NOT_FOUND,
                 "job '%.*s' has expired in %u of %u slots; if you still need a certificate, begin a new job",
                 (int)req->name.len, (const char *)req->name.data, slots - slots_with_job, slots);
@@ -243,15 +297,18 @@ static bool reply_if_missing(struct request *req, const struct job_request *job)
  * handler that follows confirmations_read_consumers. */
 static enum err update_confirmations(struct request *req, struct job_request *job, struct why *why)
 {
-    const struct job_sum *sum = sum_of(job);
-    uint32_t slots = job_all_slots_count(&job->reading);
-    bool may_delete_more = sum->parts_by_state[DELETE_JOB_RUNNING] > 0 || job_sum_parts_count(sum) < slots;
-    const struct confirmable deletes = {.selection = msg_job_channels(&sum->sample),
-                                        .indexes = job->indexes_to_confirm,
-                                        .indexes_to_save = job->indexes_to_save,
-                                        .slots_count = slots,
-                                        .is_incomplete = may_delete_more};
-    return confirmations_compute(req, &deletes, &job->confirmations, why);
+    const struct job_sum *sums[] = {&job->reading.sums[0], &job->reading.partner_sums[0]};
+    uint32_t slots = node_slot_count(http_node(req->http)), count = job->whole.has_partner ? 2 : 1;
+    struct confirmable deletes[ARRAY_LEN(sums)];
+    for (uint32_t i = 0; i < count; i++) {
+        bool may_delete_more = sums[i]->parts_by_state[DELETE_JOB_RUNNING] > 0 || job_sum_parts_count(sums[i]) < slots;
+        deletes[i] = (struct confirmable){.selection = msg_job_channels(&sums[i]->sample),
+                                          .indexes = job->indexes_to_confirm[i],
+                                          .indexes_to_save = job->indexes_to_save[i],
+                                          .slots_count = slots,
+                                          .is_incomplete = may_delete_more};
+    }
+    return confirmations_compute(req, deletes, count, &job->confirmations, why);
 }
 
 /* ---- showing ---------------------------------------------------------------------------------- */
@@ -357,7 +414,12 @@ static void reply_with_certificate(struct request *req, const struct job_request
         return;
     }
     if (job_sum_is_purged(&job->reading, sum)) {
-        certificate_reply(req, /* record */ NULL, &job->confirmations); /* only a single delete has a record */
+        uint32_t count = job->wants_whole_proof && sum->has_partner ? 2 : 1;
+        bool is_second = count == 2 && job_sum_is_of_own_channels(sum);
+        struct certificate_subject subjects[2];
+        subjects[is_second] = (struct certificate_subject){.id = req->name};
+        subjects[!is_second] = (struct certificate_subject){.id = job->reading.partner_ids[0], .part = 1};
+        certificate_reply(req, subjects, count, &job->confirmations);
         return;
     }
 
@@ -366,7 +428,7 @@ static void reply_with_certificate(struct request *req, const struct job_request
     if (state == NODE_JOB_CANCELLED || state == NODE_JOB_FAILED)
         why_set(&why, ERR_CONFLICT, "the job %s, so it gets no certificate",
                 state == NODE_JOB_CANCELLED ? "was cancelled" : "did not begin in all slots");
-    else if (job_sum_finished_count(sum) < job_all_slots_count(&job->reading))
+    else if (job_sum_finished_count(sum) < job_sum_all_parts_count(&job->reading, sum))
         why_set(&why, ERR_CONFLICT, "the job is still deleting");
     else
         why_set(&why, ERR_CONFLICT, "the purge %s", unpurged_text == NULL ? "is not recorded yet" : unpurged_text);
@@ -569,13 +631,14 @@ void delete_jobs_show(struct request *req, uint64_t number)
         reply_problem(req, err, &why);
 }
 
-/* GET /v1/jobs/{job_id}/certificate: reads the job, waits for its purge and its backup as long as the parameter
- * `wait` allows, and replies with the certificate of erasure. */
-void job_certificate_run(struct request *req)
+/* Reads the job, waits for its purge and its backup as long as the parameter `wait` allows, and replies with the
+ * certificate of erasure. */
+static void fetch_certificate(struct request *req, bool wants_whole_proof)
 {
     struct why why = {.err = OK};
     struct job_request *job = new_job_request(req);
     job->wants_certificate = true;
+    job->wants_whole_proof = wants_whole_proof;
     job->wait_for = WAIT_PURGED;
     job->next_pause_ms = FIRST_PAUSE_MS;
 
@@ -589,6 +652,18 @@ void job_certificate_run(struct request *req)
         reply_problem(req, err, &why);
 }
 
+/* GET /v1/jobs/{job_id}/certificate */
+void job_certificate_run(struct request *req)
+{
+    fetch_certificate(req, /* wants_whole_proof */ false);
+}
+
+/* GET /v1/erasures/{job_id}/certificate */
+void erasure_certificate_run(struct request *req)
+{
+    fetch_certificate(req, /* wants_whole_proof */ true);
+}
+
 /* ---- cancelling ------------------------------------------------------------------------------- */
 
 /* Runs when all slots have cancelled the job. Reads the job again, so that the reply shows its new state. */
@@ -598,11 +673,11 @@ static void on_cancelled(struct request *req)
     job_parts_read(req, on_job_read);
 }
 
-/* Runs when the job to cancel has been read. Sends the command to cancel it to all slots, or replies with the reason
- * why that is not possible. */
+/* Runs when the job to cancel has been read. Cancels it and its partner in all slots, or replies with the reason why
+ * that is not possible. */
 static void cancel_if_possible(struct request *req)
 {
-    const struct job_request *job = req->state;
+    struct job_request *job = req->state;
     if (reply_if_missing(req, job))
         return;
 
@@ -618,11 +693,15 @@ static void cancel_if_possible(struct request *req)
         return;
     }
 
-    struct command *command = arena_zero(&req->arena, sizeof(*command));
-    command->kind = COMMAND_DELETE_JOB;
-    command->delete_job.step = DELETE_JOB_CANCEL;
-    command->delete_job.job = req->name;
-    slot_commands_send(req, command, /* first_slot */ 0, on_cancelled);
+    /* A partner that was not found may still run. */
+    if (job->whole.has_partner && job->reading.partner_ids[0].len == 0 && job->reading.unreadable_slots_count > 0) {
+        reply_call_error(req, &job->reading.failed_call);
+        return;
+    }
+    struct bytes *ids = arena_alloc(&req->arena, 2 * sizeof(*ids));
+    ids[0] = req->name;
+    ids[1] = arena_copy(&req->arena, job->reading.partner_ids[0]);
+    delete_jobs_send_cancel(req, ids, ids[1].len > 0 ? 2 : 1, on_cancelled);
 }
 
 void delete_jobs_cancel(struct request *req, uint64_t number)

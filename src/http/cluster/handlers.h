@@ -19,7 +19,7 @@ request_handler nodes_remove_run, placement_run, placement_plan_run, upgrade_fin
 /* jobs.c, node_jobs.c */
 request_handler check_run, compaction_run, job_run, jobs_run, job_cancel_run;
 /* delete_jobs.c */
-request_handler job_certificate_run;
+request_handler job_certificate_run, erasure_certificate_run;
 /* erasures.c */
 request_handler erasures_run;
 /* alarms.c */

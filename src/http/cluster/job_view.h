@@ -62,6 +62,7 @@ static inline bool job_is_open(const struct job_view *job)
 
 /* Replies with the job and its items. Frees job->details. */
 void job_reply(struct request *req, const struct job_view *job);
+bool job_list_selects(const struct job_list *list, const struct job_view *job); /* by its filter */
 /* Adds a job to the reply if the list's filter selects it. Frees job->details in either case. Returns whether the
  * job was added. */
 bool job_list_add(struct request *req, struct job_list *list, const struct job_view *job);

@@ -135,7 +135,7 @@ void job_reply(struct request *req, const struct job_view *job)
 
 /* ---- the list -------------------------------------------------------------------------------- */
 
-static bool is_selected(const struct job_list *list, const struct job_view *job)
+bool job_list_selects(const struct job_list *list, const struct job_view *job)
 {
     if (list->filter == JOB_FILTER_OPEN)
         return job_is_open(job);
@@ -144,7 +144,7 @@ static bool is_selected(const struct job_list *list, const struct job_view *job)
 
 bool job_list_add(struct request *req, struct job_list *list, const struct job_view *job)
 {
-    if (!is_selected(list, job)) {
+    if (!job_list_selects(list, job)) {
         json_decref(job->details);
         return false;
     }

@@ -179,7 +179,8 @@ static void reply_or_wait(struct request *req)
     else if (!state->is_certificate)
         reply_status(req, state);
     else if (state->proof.is_purged)
-        certificate_reply(req, &state->record, &state->confirmations);
+        certificate_reply(req, &(struct certificate_subject){.id = req->name, .record = &state->record}, /* count */ 1,
+                          &state->confirmations);
     else
         refuse_certificate(req, state);
 }
@@ -232,7 +233,8 @@ static void on_consumers_read(struct request *req)
 
     /* Without slot 0, a status says that the consumers are unknown. A certificate may have to wait for a backup. */
     struct why why = {.err = OK};
-    if (confirmations_compute(req, &this_delete, &state->confirmations, &why) != OK && state->is_certificate) {
+    if (confirmations_compute(req, &this_delete, /* count */ 1, &state->confirmations, &why) != OK &&
+        state->is_certificate) {
         reply_problem(req, why.err, &why);
         return;
     }

@@ -25,8 +25,10 @@ request_handler edit_run;
 request_handler delete_status_run, delete_certificate_run, channel_deletes_run, deletes_run;
 /* channels.c */
 request_handler channel_run, channels_run;
-/* selected.c, selected_export.c */
+/* selected_count.c, selected.c, selected_export.c */
 request_handler selector_count_run, selector_delete_run, selector_export_run;
+/* erase.c */
+request_handler erase_run;
 /* blocks.c */
 request_handler blocks_run, user_unblock_run;
 /* marks.c */

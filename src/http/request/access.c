@@ -254,10 +254,15 @@ enum err access_check_member(struct request *req, struct channel channel, const 
                    member, token_role_names(role, &req->arena), req->caller.name);
 }
 
-enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why)
+bool access_has_role_for(const struct request *req, unsigned roles, const struct selection *selection)
 {
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
-    if (is_allowed(req, req->route->access, type_filter_get(selection->channel_type), prefix))
+    return is_allowed(req, roles, type_filter_get(selection->channel_type), prefix);
+}
+
+enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why)
+{
+    if (access_has_role_for(req, req->route->access, selection))
         return OK;
     return why_set(why, ERR_FORBIDDEN,
                    "the token '%s' is limited to some channels: name their type, and a prefix or an id among them",

@@ -56,6 +56,8 @@ MUST_USE enum err access_check_member(struct request *req, struct channel channe
                                       struct why *why);
 /* Checks that one of the caller's grants covers all channels that the selection can match. Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why);
+/* Returns whether that is so for one of these roles, in place of the route's. */
+bool access_has_role_for(const struct request *req, unsigned roles, const struct selection *selection);
 /* For a delete job that a limited token starts: sets selection->token_prefix to the channel prefix of the grant that
  * covers the selection. */
 void access_set_token_prefix(const struct request *req, struct selection *selection);

@@ -4,6 +4,7 @@
 #include "http/request/certificate.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "certificate/certificate.h"
 #include "http/request/reply.h"
@@ -17,8 +18,12 @@ enum {
 
 /* The state of a request that collects signatures (req->state). */
 struct issuing {
-    const struct msg_delete_record *record;
-    const struct confirmations *confirmations;
+    struct certificate_subject subjects[PROOF_CERTIFICATES_MAX];
+    uint32_t count;
+    const struct certificate_subject *subject; /* the one that the nodes are asked about */
+    struct bytes first_document;               /* of a case; in the arena */
+    certificate_issued *next;
+    void *caller_state;
     struct node_cluster cluster;
     struct node_call *calls; /* in the arena; one for each of cluster.peers */
     bool is_any_silent;      /* in the last attempt, a node that is not leaving has not answered */
@@ -39,14 +44,14 @@ static bool decode_valid_statement(struct request *req, const struct node_call *
      * taken from this node, not from the answer. If the signer saw them differently, for example because one node lags
      * behind, certificate_is_signed fails below. */
     struct certificate_statement *statement = &ret->statement;
-    statement->record = issuing->record;
+    statement->record = issuing->subject->record;
     statement->removed = issuing->cluster.removed;
     statement->removed_count = issuing->cluster.removed_count;
 
     /* A well-formed statement covers at least one slot, and has exactly one subject: a delete job or a single
      * delete. */
     bool is_about_job = statement->job != NULL;
-    bool is_about_delete = issuing->record != NULL;
+    bool is_about_delete = issuing->subject->record != NULL;
     bool has_one_subject = is_about_job != is_about_delete;
     return statement->slots_count > 0 && has_one_subject && certificate_is_signed(ret);
 }
@@ -85,9 +90,8 @@ static enum err write_certificate(struct request *req, struct arena *arena, stru
 
     /* The certificate also says how many consumers have confirmed that they processed the deletes, and how many have
      * not. */
-    for (uint32_t i = 0; i < issuing->confirmations->count; i++)
-        certificate.consumers_confirmed += issuing->confirmations->items[i].is_confirmed;
-    certificate.consumers_pending = issuing->confirmations->count - certificate.consumers_confirmed;
+    certificate.consumers_confirmed = issuing->subject->consumers_confirmed;
+    certificate.consumers_pending = issuing->subject->consumers_pending;
 
     buf_clear(&req->out); /* may hold the certificate of an attempt that failed verification */
     enum err err = certificate_write(&certificate, node_key(node), &req->out, why);
@@ -100,9 +104,37 @@ static enum err write_certificate(struct request *req, struct arena *arena, stru
 
 static void ask_nodes(struct request *req);
 
-/* Runs when all nodes have answered or timed out. Replies with the certificate. If it cannot be made yet, asks all
- * nodes again, and gives up after RETRY_FOR_MS. */
-static void reply_or_ask_again(struct request *req)
+static void return_to_caller(struct request *req, const struct why *failure)
+{
+    const struct issuing *issuing = req->state;
+    req->state = issuing->caller_state;
+    issuing->next(req, failure);
+}
+
+/* Runs when req->out has the certificate of a subject. Goes on with the next one, or joins the two. */
+static void on_subject_certified(struct request *req)
+{
+    struct issuing *issuing = req->state;
+    if (issuing->count == 1) {
+        return_to_caller(req, /* failure */ NULL);
+        return;
+    }
+
+    struct bytes document = arena_copy(&req->arena, buf_bytes(&req->out));
+    buf_clear(&req->out);
+    if (issuing->subject == &issuing->subjects[PROOF_OWN_CHANNELS]) {
+        certificate_write_case(issuing->first_document, document, &req->out);
+        return_to_caller(req, /* failure */ NULL);
+        return;
+    }
+    issuing->first_document = document;
+    issuing->subject++;
+    ask_nodes(req);
+}
+
+/* Runs when all nodes have answered or timed out. If the certificate cannot be made yet, asks all nodes again, and
+ * gives up after RETRY_FOR_MS. */
+static void finish_or_ask_again(struct request *req)
 {
     struct issuing *issuing = req->state;
     struct why cause = {.err = OK}, why;
@@ -112,21 +144,21 @@ static void reply_or_ask_again(struct request *req)
 
     uint64_t now_ms = clock_mono_ms();
     if (err == OK) {
-        reply_send(req, 200, MEDIA_JSON);
+        on_subject_certified(req);
     } else if (now_ms < issuing->retry_until_ms && !http_is_stopping(req->http)) {
         issuing->pause_ms = MAX(issuing->pause_ms * 5 / 4, (uint64_t)RETRY_PAUSE_MS);
         request_wait_until(req, now_ms + issuing->pause_ms, ask_nodes);
     } else {
         /* Clients wait after a 409, as they do for the purge. */
         if (issuing->is_any_silent)
-            err = why_set(&why, ERR_BUSY, "too few replicas can sign now: %s", cause.text);
+            why_set(&why, ERR_BUSY, "too few replicas can sign now: %s", cause.text);
         else
-            err = why_set(&why, ERR_CONFLICT,
-                          "the messages are purged, but the certificate waits until all nodes have joined and have "
-                          "their replicas, intact and checked (see 'lethectl status'): %s",
-                          cause.text);
+            why_set(&why, ERR_CONFLICT,
+                    "the messages are purged, but the certificate waits until all nodes have joined and have "
+                    "their replicas, intact and checked (see 'lethectl status'): %s",
+                    cause.text);
         buf_clear(&req->out); /* drops the invalid certificate */
-        reply_problem(req, err, &why);
+        return_to_caller(req, &why);
     }
 }
 
@@ -140,13 +172,38 @@ static void ask_nodes(struct request *req)
         struct node_call *call = &issuing->calls[i];
         request_prepare_call(req, call, NODE_CALL_QUESTION, /* slot */ 0);
         call->question.node = issuing->cluster.peers[i].id;
-        call->command = node_question_encode(NODE_QUESTION_ATTEST, req->name);
+        call->command = node_question_encode(NODE_QUESTION_ATTEST, issuing->subject->id);
         call->deadline_ms = req->timeout_start_ms + ANSWER_TIMEOUT_MS;
     }
-    request_wait_calls(req, issuing->calls, issuing->cluster.peers_count, reply_or_ask_again);
+    request_wait_calls(req, issuing->calls, issuing->cluster.peers_count, finish_or_ask_again);
 }
 
-void certificate_reply(struct request *req, const struct msg_delete_record *record,
+void certificate_issue(struct request *req, const struct certificate_subject *subjects, uint32_t count,
+                       certificate_issued *next)
+{
+    struct issuing *issuing = arena_zero(&req->arena, sizeof(*issuing));
+    assert(count >= 1 && count <= ARRAY_LEN(issuing->subjects));
+    issuing->subject = memcpy(issuing->subjects, subjects, count * sizeof(*subjects));
+    issuing->count = count;
+    issuing->next = next;
+    issuing->caller_state = req->state;
+    issuing->retry_until_ms = clock_mono_ms() + RETRY_FOR_MS;
+    node_get_cluster(http_node(req->http), &issuing->cluster);
+
+    issuing->calls = arena_alloc(&req->arena, issuing->cluster.peers_count * sizeof(*issuing->calls));
+    req->state = issuing;
+    ask_nodes(req);
+}
+
+static void reply_issued(struct request *req, const struct why *failure)
+{
+    if (failure == NULL)
+        reply_send(req, 200, MEDIA_JSON);
+    else
+        reply_problem(req, failure->err, failure);
+}
+
+void certificate_reply(struct request *req, struct certificate_subject *subjects, uint32_t count,
                        const struct confirmations *confirmations)
 {
     if (!confirmations_allow_certificate(confirmations)) {
@@ -157,12 +214,12 @@ void certificate_reply(struct request *req, const struct msg_delete_record *reco
         return;
     }
 
-    struct issuing *issuing = req->state = arena_zero(&req->arena, sizeof(*issuing));
-    issuing->record = record;
-    issuing->confirmations = confirmations;
-    issuing->retry_until_ms = clock_mono_ms() + RETRY_FOR_MS;
-    node_get_cluster(http_node(req->http), &issuing->cluster);
-
-    issuing->calls = arena_alloc(&req->arena, issuing->cluster.peers_count * sizeof(*issuing->calls));
-    ask_nodes(req);
+    for (struct certificate_subject *subject = subjects; subject < subjects + count; subject++) {
+        for (uint32_t i = 0; i < confirmations->count; i++) {
+            const struct confirmation *item = &confirmations->items[i];
+            subject->consumers_pending += item->pending >> subject->part & 1;
+            subject->consumers_confirmed += (item->concerned & ~item->pending) >> subject->part & 1;
+        }
+    }
+    certificate_issue(req, subjects, count, reply_issued);
 }

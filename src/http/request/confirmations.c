@@ -45,37 +45,48 @@ static bool has_confirmed(const struct consumer *consumer, uint64_t history, con
  * ret->is_confirmed says whether all listed consumers have. The caller must zero *ret, because the names are copied
  * without a NUL. */
 static void fill_confirmations(struct request *req, const struct consumers *consumers,
-                               const struct confirmable *deletes, struct confirmations *ret)
+                               const struct confirmable *deletes, uint32_t count, struct confirmations *ret)
 {
-    ret->is_known = true;
-    ret->is_confirmed = !deletes->is_incomplete;
+    ret->is_known = ret->is_confirmed = true;
+    for (uint32_t k = 0; k < count; k++)
+        ret->is_confirmed &= !deletes[k].is_incomplete;
 
     for (uint32_t i = 0; i < consumers->count; i++) {
         const struct consumer *consumer = &consumers->items[i].stated;
         struct selection filter = consumer_filter(consumer);
-        if (!consumer_is_concerned(filter, consumer_id(&consumers->items[i]), &deletes->selection))
+        struct confirmation *item = &ret->items[ret->count];
+        for (uint32_t k = 0; k < count; k++) {
+            if (consumer_is_concerned(filter, consumer_id(&consumers->items[i]), &deletes[k].selection)) {
+                item->concerned |= 1u << k;
+                item->pending |= (unsigned)!has_confirmed(consumer, node_history(http_node(req->http)), &deletes[k])
+                                 << k;
+            }
+        }
+        if (item->concerned == 0)
             continue;
 
-        struct confirmation *item = &ret->items[ret->count++];
+        ret->count++;
         memcpy(item->name, consumer->name.data, consumer->name.len);
-        item->is_confirmed = has_confirmed(consumer, node_history(http_node(req->http)), deletes);
         item->is_visible = access_check_selection(req, &filter, NULL) == OK;
-        ret->is_confirmed &= item->is_confirmed;
+        ret->is_confirmed &= item->pending == 0;
     }
 }
 
 /* Sets the members of *ret that are about the copies outside the cluster. */
 static void fill_outside(const struct outside *outside, uint64_t history, const struct confirmable *deletes,
-                         struct confirmations *ret)
+                         uint32_t count, struct confirmations *ret)
 {
     ret->has_schedule = outside->has_schedule;
     ret->has_old_data = outside->has_old_data;
     ret->kept_days = outside->kept_days;
     ret->last_saved_ms = outside_has_backup(outside, history) ? outside->changed_ms : 0;
 
-    ret->is_saved = !outside->has_schedule || !deletes->is_incomplete;
-    for (uint32_t i = 0; i < deletes->slots_count; i++)
-        ret->is_saved &= deletes->indexes_to_save[i] <= outside_saved_index(outside, history, deletes->first_slot + i);
+    ret->is_saved = true;
+    for (const struct confirmable *part = deletes; part < deletes + count; part++) {
+        ret->is_saved &= !outside->has_schedule || !part->is_incomplete;
+        for (uint32_t i = 0; i < part->slots_count; i++)
+            ret->is_saved &= part->indexes_to_save[i] <= outside_saved_index(outside, history, part->first_slot + i);
+    }
 }
 
 /* Decodes the consumers that confirmations_read_consumers has read into arena, which the caller initializes. Call
@@ -101,8 +112,8 @@ static void free_consumers(struct request *req, struct arena *arena)
         exchange_free_answer(exchange_of(req), &req->call);
 }
 
-enum err confirmations_compute(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
-                               struct why *why)
+enum err confirmations_compute(struct request *req, const struct confirmable *deletes, uint32_t count,
+                               struct confirmations *ret, struct why *why)
 {
     struct consumers consumers = {0};
     struct arena arena = request_new_arena(req);
@@ -110,8 +121,8 @@ enum err confirmations_compute(struct request *req, const struct confirmable *de
 
     enum err err = decode_consumers(req, &arena, &consumers, why);
     if (err == OK) {
-        fill_confirmations(req, &consumers, deletes, ret);
-        fill_outside(&consumers.outside, node_history(http_node(req->http)), deletes, ret);
+        fill_confirmations(req, &consumers, deletes, count, ret);
+        fill_outside(&consumers.outside, node_history(http_node(req->http)), deletes, count, ret);
     }
     free_consumers(req, &arena);
     return err;
@@ -149,7 +160,7 @@ json_t *confirmations_json(const struct confirmations *confirmations)
         if (item->is_visible)
             json_array_append_new(list,
                                   JTREE_OBJECT({"name", jtree_text(item->name)},
-                                               {"state", jtree_text(item->is_confirmed ? "confirmed" : "pending")}));
+                                               {"state", jtree_text(item->pending == 0 ? "confirmed" : "pending")}));
     }
     return JTREE_OBJECT(
         {"consumers", list},

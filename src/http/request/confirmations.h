@@ -23,7 +23,8 @@ struct confirmable {
 struct confirmations {
     struct confirmation {
         char name[CONSUMER_NAME_MAX_BYTES + 1];
-        bool is_confirmed;
+        /* Bit i: the consumer must confirm deletes[i] of confirmations_compute, and it has not done so */
+        uint8_t concerned, pending;
         bool is_visible; /* the caller's token may see this consumer */
     } items[CONSUMERS_MAX];
     uint32_t count;
@@ -50,11 +51,12 @@ bool confirmations_allow_certificate(const struct confirmations *confirmations);
 
 /* Reads the consumers from slot 0 with req->call, and then runs next. */
 void confirmations_read_consumers(struct request *req, request_handler *next);
-/* Fills *ret with the consumers that must confirm `deletes`, and whether each has done so. First read the consumers
- * with confirmations_read_consumers, and then call this function in its handler `next`.
+/* Fills *ret with the consumers that must confirm `deletes`, and whether each has done so. count is 2 for the jobs of a
+ * case, and otherwise 1. First read the consumers with confirmations_read_consumers, and then call this function in its
+ * handler `next`.
  * Errors: those of the read of slot 0. *ret is valid even then, with is_known false */
-enum err confirmations_compute(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
-                               struct why *why);
+enum err confirmations_compute(struct request *req, const struct confirmable *deletes, uint32_t count,
+                               struct confirmations *ret, struct why *why);
 /* For a delete job that begins: sets selection->foreign_consumers (consumers_list_foreign). Call it after
  * confirmations_read_consumers, instead of confirmations_compute. If the consumers could not be read, it lists none. */
 void confirmations_set_foreign(struct request *req, struct selection *selection);

@@ -740,7 +740,7 @@ async function progressOfJob(id) {
     ...consumersOf(status),
   ];
   return {
-    messages: status.message_count,
+    messages: status.total_message_count ?? status.message_count,
     applied: status.state === "done",
     applying: status.state === "running" && "being applied",
     purged: status.purged_everywhere,
@@ -859,7 +859,7 @@ async function deletesPart() {
     (row) => (row.isJob ? progressOfJob : progressOfDelete)(row.id));
   const progressOf = (row) => progressById.get(row.id);
   const timeOf = ({ records: [first] }) => time(first.deleted_at) + " UTC" + (first.erase ? ", erasure" : "");
-  const listOf = (row) => row.isJob ? "/v1/jobs/" : "/v1/deletes/";
+  const listOf = (row) => row.isJob ? "/v1/erasures/" : "/v1/deletes/";
   return [deletesNote(found, rows.length), table([
     { name: "Delete", of: (row) => twoLines(row.id, timeOf(row)) },
     { name: "Messages", class: "wrap", of: deletedCell },
@@ -1170,7 +1170,7 @@ function jobProgress(job, progress) {
 function jobDetail(job, progress) {
   const parts = [];
   if (job.kind === "delete_messages")
-    parts.push(plural(progress?.messages ?? job.message_count, "message") + " deleted");
+    parts.push(plural(progress?.messages ?? job.total_message_count ?? job.message_count, "message") + " deleted");
   if (periodOf(job)) parts.push("only those " + periodOf(job));
   if (!progress && job.detail) parts.push(job.detail);
   if (progress?.waits.length) parts.push("waits for " + progress.waits.join(", "));
@@ -1190,7 +1190,7 @@ async function jobsPart() {
       { name: "Progress", of: (j) => jobProgress(j, progressById.get(j.id)) },
       { name: "Started (UTC)", of: (j) => j.started_at ? time(j.started_at) : "" },
       { name: "Detail", class: "wrap", of: (j) => jobDetail(j, progressById.get(j.id)) },
-      { name: "Certificate", of: (j) => certificateButton("/v1/jobs/", j.id, progressById.get(j.id)) },
+      { name: "Certificate", of: (j) => certificateButton("/v1/erasures/", j.id, progressById.get(j.id)) },
     ], jobs, unknown || unreachable.length ? "No jobs are known." : "No jobs."),
   ];
 }

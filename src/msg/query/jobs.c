@@ -214,6 +214,17 @@ static bool is_confirmed(const struct msg_jobs_query *query, const struct msg_de
     return true;
 }
 
+/* The END of a job lists the channels that still have its prefix, unless they are too many. The number of a channel has
+ * the log index of its creation. */
+static void count_left_channels(const struct row_delete_job *row, struct msg_delete_job *item)
+{
+    item->knows_left_channels = row->state == DELETE_JOB_DONE && row->lists_channels &&
+                                row->selection.forget_channels && row->selection.withheld == SELECTION_CHANNEL_PREFIX;
+    struct reader numbers = reader_of(row->channel_numbers);
+    while (item->knows_left_channels && reader_left(&numbers) >= sizeof(uint64_t))
+        item->left_channels += message_id_log_index(reader_le64(&numbers)) < row->log_index;
+}
+
 /* Converts the row of a job to an item of the answer, and for an ended job adds how far it is proven and confirmed.
  * The item borrows the row's strings. The error of a failed read is stored in listing->describe_err. */
 static struct msg_delete_job describe_job(struct job_page_search *listing, const struct row_delete_job *row)
@@ -229,6 +240,8 @@ static struct msg_delete_job describe_job(struct job_page_search *listing, const
         if (listing->describe_err == OK)
             listing->describe_err = find_recorded_channel(listing->lookup, &item);
         item.is_confirmed = is_confirmed(listing->query, &item);
+        if (listing->query->is_level_3 || !listing->query->is_remote)
+            count_left_channels(row, &item);
     }
     return item;
 }

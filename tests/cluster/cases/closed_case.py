@@ -35,11 +35,12 @@ def run(context: Context) -> None:
     names = ["--from-uid", ann, "--channel-prefix", f"{tenant}/{ann}"]
     erase = ["erase", *names, "--own-prefix", prefix + "chats/", "--file", "proof", "--keys", "keys", "--yes"]
 
-    def wait_until_open_for(words: str) -> None:
+    def wait_until_open_for(words: str, has_proof: bool) -> None:
         def is_named() -> bool:
             code, out, err = lethectl(*erase, "--wait=200ms")
-            check(code == NOT_YET and not out and not (folder / "proof").exists(), code, out, err)
-            return err.splitlines()[-1].startswith("lethectl: OPEN: ") and words in err.splitlines()[-1]
+            check(code == NOT_YET and not out and (has_proof or not (folder / "proof").exists()), code, out, err)
+            is_saved = (folder / "proof").exists() == has_proof
+            return is_saved and err.splitlines()[-1].startswith("lethectl: OPEN: ") and words in err.splitlines()[-1]
 
         wait_until(is_named, PATIENCE, f"the last line says '{words}'")
 
@@ -56,10 +57,10 @@ def run(context: Context) -> None:
 
     cluster.node(3).kill()
     retry(lambda: node.ask("POST", "/v1/messages:count", {"all": True}, expect=200), PATIENCE, "all slots have leaders")
-    wait_until_open_for("node 3 (it is down); start the node")
+    wait_until_open_for("node 3 (it is down); start the node", has_proof=False)
     cluster.node(3).start().wait_ready()
     cluster.settle()
-    wait_until_open_for("OPEN: consumer search has not confirmed")
+    wait_until_open_for("OPEN: consumer search has not confirmed", has_proof=True)
 
     code, out, err = lethectl("changes", "--cursor", start, "-o", "ndjson")
     check(code == 0, err)

@@ -104,24 +104,6 @@ def test_a_hold_on_an_own_channel_leaves_no_proof() -> None:
         equal(payloads(client, {"all": True}), [5, 6])
 
 
-def test_a_late_answer_leaves_the_case_incomplete() -> None:
-    with Daemon("--cluster-slot-count", "2") as daemon:
-        client, erase = Client(daemon), f"lethectl erase ann --own-prefix c/ann/ --yes --file {daemon.directory}/"
-        fill(daemon)
-        client.ask("PUT", "/v1/consumers/search", {"channel_prefix": "c/ann/"}, expect=200)
-        equal(lethectl(daemon, erase + "first --wait=1ms")[0], 7)
-        late = {"channel_type": 2, "channel_id": "c/ann/1", "from_uid": "agent", "payload": "9"}
-        equal(client.post("/v1/messages:batch", {"messages": [late]}, expect=200).json["failed_count"], 0)
-        client.delete("/v1/consumers/search", expect=200)
-        client.ask("PUT", "/v1/retention/short", {"channel_prefix": "c/ann/", "max_age": "30d"}, expect=200)
-
-        code, out, err = lethectl(daemon, erase + "first")
-        check(code == 1 and out.splitlines()[-1].startswith("INCOMPLETE: an own channel"), out + err)
-        check("one of the rules, 'short'" in err, err)
-        equal(lethectl(daemon, erase + "second")[0], 0)
-        equal(payloads(client, {"all": True}), [5, 6])
-
-
 def test_the_command_waits_for_a_backup_and_says_when_the_last_one_goes() -> None:
     with Daemon("--cluster-slot-count", "2") as daemon:
         folder = daemon.directory

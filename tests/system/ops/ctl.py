@@ -290,7 +290,7 @@ def test_user(cluster):
     erase = ("erase", "ann/1", "--yes", "--reason", "gdpr", "--file", os.path.join(cluster.directory, "ann.json"))
     code, out, err = ctl(cluster, *erase, "--wait=1s")
     check(code == 7 and "repeat this command" in err, f"{code} {out} {err}")
-    job = re.search(r"OPEN: delete messages (delete-\w+)", err)[1]
+    job = re.search(r"OPEN: .* continue the erasure (delete-\w+)", err)[1]
     retry(lambda: ctl(cluster, "messages", "export", "--from-uid", "ann/1")[:2] == (0, ""), 60, "no messages are left")
     retry(
         lambda: f"waits for node {asked[0]} (it is down)" in ctl(cluster, "job", "wait", job, "--wait=1s")[2],

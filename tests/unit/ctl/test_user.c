@@ -102,12 +102,36 @@ START_TEST(erase_asks_first)
 }
 END_TEST
 
+#define ERASE "erase", "ann", "--channel-type=0", "--channel-prefix=room-", "--yes", "--file", path
+#define ERASURES "POST /v1/erasures?"
+#define SALT "00112233445566778899aabbccddeeff"
+
+/* Returns the path of a certificate whose salt is that of erasure_reply. */
+static char *path_with_salt(void)
+{
+    char *path = certificate_path(), salt_path[600];
+    snprintf(salt_path, sizeof(salt_path), "%s.salt", path);
+    ck_assert_int_eq(file_write_atomic(salt_path, bytes_of_string(SALT "\n"), 0600, NULL), OK);
+    return path;
+}
+
+static const char *erasure_reply(struct buf *out, const char *members)
+{
+    struct buf document = BUF_INIT;
+    ck_assert_int_eq(file_read("tests/fuzz/corpus/certificate/valid_job", 1 << 20, &document, NULL), OK);
+    buf_clear(out);
+    buf_printf(out, "{\"id\":\"" JOB "\",\"summary\":\"so it is\",%s,\"certificate\":%s}", members,
+               buf_string(&document));
+    buf_done(&document);
+    return buf_string(out);
+}
+
 START_TEST(erase_continues_its_job)
 {
-    struct buf salt = BUF_INIT, salt_path = BUF_INIT, document = BUF_INIT;
+    struct buf salt = BUF_INIT, salt_path = BUF_INIT;
     char *path = certificate_path();
-#define ERASE "erase", "ann", "--channel-type=0", "--channel-prefix=room-", "--yes", "--file", path
-    struct probe unknown = {.rows = {{"POST /v1/messages:delete ", "{\"code\":\"outcome_unknown\"}", 504}}};
+    struct probe unknown = {
+        .rows = {{ERASURES, "{\"code\":\"outcome_unknown\"}", 504, 1}, {ERASURES, "{\"code\":\"forbidden\"}", 403}}};
     ck_assert_int_eq(PROBE(&unknown, ERASE), CTL_UNKNOWN);
     ck_assert(probe_told(&unknown, "repeat this command"));
     buf_printf(&salt_path, "%s.salt", path);
@@ -115,44 +139,67 @@ START_TEST(erase_continues_its_job)
     salt.len--;
     ck_assert(probe_sent(&unknown, buf_string(&salt)));
 
-    struct probe probe = {.rows = {BEGUN,
-                                   {"GET /v1/jobs/" JOB " ", "{\"state\":\"done\"}"},
-                                   {"GET /v1/jobs/" JOB "/certificate?wait=", "{\"detail\":\"node 3 (disk)\"}", 409}}};
+    struct probe probe = {.rows = {{ERASURES, "{\"state\":\"open\",\"resume\":true,\"summary\":\"node 3 (disk)\"}"}}};
     ck_assert_int_eq(PROBE(&probe, ERASE, "--wait=1ms"), CTL_NOT_YET);
-    ck_assert(probe_sent(&probe, buf_string(&salt)) && probe_told(&probe, "node 3 (its disk is too full") &&
-              !file_is_there(path));
+    ck_assert(probe_sent(&probe, buf_string(&salt)) && probe_sent(&probe, "resume=true") &&
+              probe_told(&probe, "node 3 (its disk is too full") && !file_is_there(path));
 
-    /* An election does not end the wait for the certificate. */
-    struct probe electing = {
-        .rows = {BEGUN,
-                 probe.rows[1],
-                 {"GET /v1/jobs/" JOB "/certificate", "{\"code\":\"no_leader\"}", .status = 503, .times = 2},
-                 probe.rows[2]}};
+    /* Neither an election, a lost reply nor a node of the last release ends the wait. */
+    struct probe electing = {.rows = {{ERASURES, "{\"code\":\"no_leader\"}", .status = 503, .times = 2},
+                                      {ERASURES, NULL, 0, 1},
+                                      {ERASURES, "{\"code\":\"method_not_allowed\"}", .status = 405, .times = 1},
+                                      probe.rows[0]}};
     ck_assert_int_eq(PROBE(&electing, ERASE, "--wait=1ms"), CTL_NOT_YET);
+    ck_assert(probe_told(&electing, "OPEN: node 3"));
 
-    ck_assert_int_eq(file_read("tests/fuzz/corpus/certificate/valid_job", 1 << 20, &document, NULL), OK);
-    ck_assert_int_eq(
-        file_write_atomic(buf_string(&salt_path), bytes_of_string("00112233445566778899aabbccddeeff\n"), 0600, NULL),
-        OK);
-    probe.rows[2] = (struct probe_row){"GET /v1/jobs/" JOB "/certificate", .body = buf_string(&document)};
     struct probe asked = {.rows = {{"POST /v1/messages:delete ", "{" COUNTS "}"}}};
     ck_assert_int_eq(PROBE(&asked, "erase", "ann", "--file", path), CTL_NOT_CONFIRMED);
     ck_assert(probe_told(&asked, "keeps the messages that came after") && probe_told(&asked, "at most 12 messages"));
-    probe.rows[0].times = 1;
-    probe.rows[3] = asked.rows[0];
+    buf_done(&salt);
+    buf_done(&salt_path);
+    free(path);
+}
+END_TEST
+
+START_TEST(erase_saves_the_certificate_before_the_verdict)
+{
+    struct buf reply = BUF_INIT;
+    char *path = path_with_salt();
+    struct probe probe = {
+        .rows = {{ERASURES, erasure_reply(&reply, "\"state\":\"open\",\"resume\":true,\"stalled\":true")}}};
+    ck_assert_int_eq(PROBE(&probe, ERASE), CTL_NOT_YET);
+    ck_assert(probe_sent(&probe, "resume=false") && file_is_there(path));
+    ck_assert_int_eq(PROBE(&probe, ERASE, "--reason=another"), CTL_LOCAL_ERROR); /* it replaces no certificate */
+
+    probe = (struct probe){
+        .rows = {{ERASURES, erasure_reply(&reply, "\"state\":\"closed\",\"resume\":true,\"newer_message_count\":12")}}};
     ck_assert_msg(PROBE(&probe, ERASE) == CTL_OK, "%s", probe.err);
-    ck_assert_msg(probe_told(&probe, "after the job began, and remain: 12 messages of ann"), "%s", probe.err);
+    ck_assert(probe_sent(&probe, "resume=true"));
+    ck_assert_msg(probe_told(&probe, "after the erasure began, and remain: 12 messages; they may be"), "%s", probe.err);
     ck_assert(probe_said(&probe, "Whose:       ann\n"));
     ck_assert_str_eq(strstr(probe.out, "VALID"), "VALID: 2,514 messages were erased from all nodes.\n");
     ck_assert_int_eq(
         PROBE(&probe, "certificate", "verify", path, "--channel-type=0", "--channel-prefix=room-", "--from-uid", "bob"),
         CTL_REFUSED);
-    ck_assert_int_eq(PROBE(&probe, ERASE), CTL_LOCAL_ERROR); /* it replaces no certificate */
-#undef ERASE
-    buf_done(&salt);
-    buf_done(&salt_path);
-    buf_done(&document);
+    ck_assert_int_eq(PROBE(&probe, ERASE), CTL_LOCAL_ERROR);
+    buf_done(&reply);
     free(path);
+}
+END_TEST
+
+START_TEST(erase_succeeds_only_if_the_erasure_is_closed)
+{
+    static const char *const states[] = {"outdated", "incomplete", "cancelled", "held", "of_a_later_version"};
+    struct buf reply = BUF_INIT;
+    for (size_t i = 0; i < ARRAY_LEN(states); i++) {
+        char *path = path_with_salt(), members[64];
+        snprintf(members, sizeof(members), "\"state\":\"%s\"", states[i]);
+        struct probe probe = {.rows = {{ERASURES, erasure_reply(&reply, members)}}};
+        ck_assert_msg(PROBE(&probe, ERASE) == CTL_REFUSED, "%s", states[i]);
+        ck_assert(i != 0 || !file_is_there(path));
+        free(path);
+    }
+    buf_done(&reply);
 }
 END_TEST
 
@@ -220,6 +267,8 @@ END_TEST
 Suite *suite_user(void)
 {
     return UNIT_SUITE("user", 60, test_count_and_unblock, test_a_limit_takes_a_size, erase_asks_first,
-                      erase_continues_its_job, test_delete_waits_for_nodes, test_delete_with_unknown_outcome,
-                      test_export_continues, test_export_reports_what_is_missing, test_export_to_a_full_disk);
+                      erase_continues_its_job, erase_saves_the_certificate_before_the_verdict,
+                      erase_succeeds_only_if_the_erasure_is_closed, test_delete_waits_for_nodes,
+                      test_delete_with_unknown_outcome, test_export_continues, test_export_reports_what_is_missing,
+                      test_export_to_a_full_disk);
 }
