@@ -38,6 +38,7 @@ MODULES = [
     "test_lists",
     "test_leftovers",
     "test_cases",
+    "test_erasures",
     "test_job_names",
     "test_user_lists",
     "test_reply_sizes",
