@@ -11,7 +11,7 @@ from tests.lib.certificates import verdict
 from .lib import Client, lethectl
 from .test_cases import CASE, fill, payloads
 
-ROOMS = 8000  # a job needs seconds for as many
+ROOMS = 8000, 16000, 32000, 64000  # a test tries more of them until it is faster than their job
 
 
 def request(**more):
@@ -37,8 +37,8 @@ def listed(client, path, member, limit=100):
         cursor = "&cursor=" + page["next_cursor"]
 
 
-def fill_rooms(daemon, prefix):
-    for start in range(0, ROOMS, 1000):
+def fill_rooms(daemon, prefix, count):
+    for start in range(0, count, 1000):
         rooms = range(start, start + 1000)
         messages = [{"channel_type": 2, "channel_id": f"{prefix}{room}", "payload": "x"} for room in rooms]
         equal(daemon.ask("POST", "/v1/messages:batch", {"messages": messages}, expect=200).json["failed_count"], 0)
@@ -70,7 +70,7 @@ def test_one_request_gives_the_verdict_and_the_whole_certificate():
         equal(client.post("/v1/messages:delete", body | {"erase": True}, expect=202).json["id"], first["id"])
         for job in first["id"], first["own_channels_job_id"]:
             check_certificate(daemon, client.get(f"/v1/erasures/{job}/certificate", expect=200).json, body["salt"])
-            equal(client.get(f"/v1/jobs/{job}/certificate", expect=200).json["job"]["id"], job)
+            equal(client.get(f"/v1/jobs/{job}/certificate", expect=200).json["job"]["job_id"], job)
         check_certificate(
             daemon, json.loads(lethectl(daemon, f"lethectl certificate get {first['id']}")[1]), body["salt"]
         )
@@ -101,7 +101,7 @@ def test_an_old_salt_is_no_success_for_a_new_request():
         for user, room in ("ann", "room"), ("agent", "c/ann/1"):
             body = request()
             equal(erase(client, body)["state"], "closed")
-            client.send(f"2/{room}", from_uid=user)
+            client.send((2, room), from_uid=user)
             found = erase(client, body)
             equal((found["state"], found["resume"], found["newer_message_count"]), ("outdated", False, 1))
             equal(erase(client, body, "resume=true")["state"], "closed")
@@ -116,7 +116,7 @@ def test_a_new_account_during_the_wait_is_a_notice():
         equal((found["state"], found["resume"], found["waits_for"]), ("open", True, [{"consumer": "search"}]))
         check_certificate(daemon, found["certificate"], body["salt"])
 
-        client.send("2/c/ann/1", from_uid="ann")
+        client.send((2, "c/ann/1"), from_uid="ann")
         client.delete("/v1/consumers/search", expect=200)
         found = erase(client, body, "resume=true")
         equal((found["state"], found["newer_message_count"], found["newer_own_channel_count"]), ("closed", 1, 1))
@@ -126,17 +126,17 @@ def test_a_late_answer_leaves_the_erasure_incomplete():
     with Daemon("--cluster-slot-count", "1") as daemon:
         client, command = Client(daemon), f"lethectl erase ann --own-prefix c/ann/ --yes --file {daemon.directory}/"
 
-        def answers_in_time():
+        def answers_in_time(rooms):
             """An earlier job keeps the erasure waiting."""
             fill(daemon)
-            fill_rooms(daemon, "other/")
+            fill_rooms(daemon, "other/", rooms)
             client.post("/v1/messages:delete", {"channel_prefix": "other/", "forget_channels": True}, expect=202)
             name = os.urandom(4).hex()
             equal(lethectl(daemon, command + name + " --wait=1ms")[0], 7)
-            client.send("2/c/ann/1", "9", from_uid="agent")
-            return len(client.page("2/c/ann/1")["messages"]) > 1 and name
+            client.send((2, "c/ann/1"), "9", from_uid="agent")
+            return len(client.page((2, "c/ann/1"))["messages"]) > 1 and name
 
-        name = next(filter(None, (answers_in_time() for _ in range(5))))
+        name = next(filter(None, map(answers_in_time, ROOMS)))
         client.ask("PUT", "/v1/retention/short", {"channel_prefix": "c/ann/", "max_age": "30d"}, expect=200)
         code, out, err = lethectl(daemon, command + name)
         check(code == 1 and out.splitlines()[-1].startswith("INCOMPLETE: an own channel"), out + err)
@@ -149,8 +149,8 @@ def test_a_cancel_by_either_id_stops_the_whole_erasure():
     with Daemon("--cluster-slot-count", "2") as daemon:
         client = Client(daemon)
 
-        def cancels_in_time(member):
-            fill_rooms(daemon, "c/ann/")
+        def cancels_in_time(member, rooms):
+            fill_rooms(daemon, "c/ann/", rooms)
             body = request(block=True)
             job = erase(client, body, "wait=1ms")[member]
             if client.post(f"/v1/jobs/{job}:cancel", {}).status != 200:
@@ -168,7 +168,7 @@ def test_a_cancel_by_either_id_stops_the_whole_erasure():
             return client.post("/v1/messages:count", CASE, expect=200).json["message_count"] > 0
 
         for member in "id", "own_channels_job_id":
-            check(any(cancels_in_time(member) for _ in range(5)), "each erasure was too fast")
+            check(any(cancels_in_time(member, rooms) for rooms in ROOMS), "each erasure was too fast")
         equal(listed(client, "/v1/erasures?", "erasures"), [])
 
 
@@ -200,4 +200,4 @@ def test_many_erasures_at_once_find_their_own_jobs():
         equal(sorted(job["id"] for job in listed(client, "/v1/jobs?", "jobs")), sorted(one["id"] for one in found))
         for one in found[::10]:
             proof = client.get(f"/v1/erasures/{one['own_channels_job_id']}/certificate", expect=200).json
-            equal(proof["user"]["job"]["id"], one["id"])
+            equal(proof["user"]["job"]["job_id"], one["id"])
