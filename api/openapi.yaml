@@ -7136,42 +7136,55 @@ components:
           maxLength: 256
     ErasureRequest:
       type: object
-      description: The members mean the same as in `SelectedDeleteRequest`.
+      description: `POST /v1/messages:delete` has the same members, and describes them in full.
       properties:
         from_uid:
+          description: only messages of this user
           type: string
         from_uids:
+          description: only messages of these 1 to 1,000 users
           type: array
           items:
             type: string
         channel_type:
+          description: only in channels of this type
           type: integer
           minimum: 0
           maximum: 255
         channel_id:
+          description: only in channels with exactly this id
           type: string
           maxLength: 255
         channel_prefix:
+          description: only in channels whose ids begin so
           type: string
           maxLength: 255
         since:
+          description: only messages from this absolute time on
           type: string
         before:
+          description: only messages from before this absolute time
           type: string
         all:
+          description: every message of the cluster
           type: boolean
         own_prefix:
+          description: also all that anyone wrote in the user's own channels, whose ids begin so, and these channels
           type: string
           maxLength: 255
         own_channel_type:
+          description: the type of the own channels
           type: integer
           minimum: 0
           maximum: 255
         force_prefix:
+          description: accept an `own_prefix` without the user's name
           type: boolean
         forget_channels:
+          description: also the selected channels that are then empty
           type: boolean
         block:
+          description: refuse new messages of the user
           type: boolean
         reason:
           type: string
@@ -7188,7 +7201,7 @@ components:
           type: string
           description: >-
             32 random hex digits in lower case. Choose a new one for each erasure, and save it before the first request: no node
-            keeps it. `since` and `before` must be absolute times.
+            keeps it.
           example: 00112233445566778899aabbccddeeff
       required:
       - salt

@@ -224,7 +224,7 @@ static int report_verdict(struct erase_run *run)
         return verify_saved_certificate(run);
     if (has_state(run, "held")) {
         remove_file(&run->salt_path); /* it would lead to the ended erasure again */
-        return ctl_fail(CTL_REFUSED, "HELD: %s", summary);
+        return ctl_fail(CTL_REFUSED, "HELD: %s: then repeat this command", summary);
     }
     if (has_state(run, "outdated"))
         return ctl_fail(CTL_REFUSED,

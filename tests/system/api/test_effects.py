@@ -28,10 +28,11 @@ VALUES = {
     **{"max_age": "9999d", "max_idle": "9999d", "max_messages": 77, "max_bytes": 7777},
     **{"operator": "olga", "reason": "spam", "payload": "other", "payload_encoding": "base64"},
 }
+ONLY_FOR_THE_REPLY = ("pretty", "wait", "resume")
 HEADERS = {"If-Match": '"1-1-1"', "Idempotency-Key": "once"}
 
 # For each operation, its forms. A form is a list of requests: a parameter must matter for one of them.
-PREFIX = {"channel_prefix": HERE}
+PREFIX, SALT = {"channel_prefix": HERE}, {"salt": VALUES["salt"]}
 WUKONG = {"channel_type": 2, "channel_id": HERE + "b", "start_msg_seq": 1, "end_msg_seq": 5}
 FORMS = {
     ("DELETE", CHANNEL + "/messages"): [[{"start_seq": 1, "end_seq": 5}]],
@@ -53,6 +54,7 @@ FORMS = {
         [{**PREFIX, "since": FIRST_MS}],
         [{"from_uid": HERE + "bob"}, {"from_uid": HERE + "cy"}],
     ],
+    ("POST", "/v1/erasures"): [[{**PREFIX, **SALT}], [{"from_uid": HERE + user, **SALT} for user in ("bob", "cy")]],
     ("DELETE", "/v1/blocks/{from_uid}"): [[{}]],
     ("PUT", "/v1/retention/{rule}"): [[{**PREFIX, "max_messages": 99}]],
     ("DELETE", "/v1/retention/{rule}"): [[{}]],
@@ -72,7 +74,7 @@ def changes_messages(method, path):
 def parameters_of(contract, operation):
     """Yields each parameter of the query and each member of the body, with its place."""
     for one in map(contract.resolve, operation["parameters"]):
-        if one["in"] == "query" and one["name"] != "pretty":
+        if one["in"] == "query" and one["name"] not in ONLY_FOR_THE_REPLY:
             yield "query", one["name"]
     if "requestBody" in operation:
         schema = contract.resolve(operation["requestBody"]["content"]["application/json"]["schema"])
@@ -121,7 +123,7 @@ class Trial:
         if reply.status >= 400:
             return None
 
-        if reply.status == 202:
+        if reply.status == 202 or self.path == "/v1/erasures":
             job = "/v1/jobs/" + reply.json["id"]
             wait_until(lambda: self.get(job)["state"] == "done", PATIENCE, "the end of the job")
         state = [reply.json.get("salt") == VALUES["salt"], *map(self.state_of, self.channels), *self.settings()]
@@ -163,6 +165,7 @@ def test_each_parameter_has_an_effect_or_is_refused():
 
                 for place, name in parameters_of(contract, operation):
                     is_in_form = name in form[0] and form[0][name] == VALUES[name]
+                    is_in_form |= (path, name) == ("/v1/erasures", "erase")  # it can only be true
                     if is_in_form or (name, method) == ("Idempotency-Key", "PUT"):  # a PUT is idempotent anyway
                         continue
                     outcomes = (Trial(client, method, path).outcome(request, place, name) for request in form)

@@ -30,6 +30,7 @@ REQUESTS = [
     ("POST", "/v1/messages:export", {"from_uid": NAME}),
     ("POST", "/messages/deleteRange", {"channel_id": NAME, "channel_type": 2, "start_msg_seq": 1, "end_msg_seq": 1}),
     ("POST", "/v1/messages:delete", {"from_uid": NAME, "erase": True, "block": True}),
+    ("POST", "/v1/erasures", {"from_uid": NAME, "own_prefix": f"c/{NAME}/", "salt": "5a" * 16}),
 ]
 
 
