@@ -2619,6 +2619,7 @@ paths:
       x-errors: [not_found, conflict, held]
       x-example:
         query: wait=45s
+        output: certificate.json
       tags:
       - users
       summary: Returns the whole certificate of an erasure, or of another job that deletes messages.
@@ -7136,7 +7137,7 @@ components:
           maxLength: 256
     ErasureRequest:
       type: object
-      description: `POST /v1/messages:delete` has the same members, and describes them in full.
+      description: The members are those of `POST /v1/messages:delete`, which describes them in full.
       properties:
         from_uid:
           description: only messages of this user

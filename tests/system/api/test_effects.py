@@ -54,7 +54,10 @@ FORMS = {
         [{**PREFIX, "since": FIRST_MS}],
         [{"from_uid": HERE + "bob"}, {"from_uid": HERE + "cy"}],
     ],
-    ("POST", "/v1/erasures"): [[{**PREFIX, **SALT}], [{"from_uid": HERE + user, **SALT} for user in ("bob", "cy")]],
+    ("POST", "/v1/erasures"): [
+        [{**PREFIX, **SALT}],
+        [{"from_uid": HERE + "bob", **SALT}, {"from_uid": HERE + "cy", "before": FIRST_MS + 9 * HOUR_MS, **SALT}],
+    ],
     ("DELETE", "/v1/blocks/{from_uid}"): [[{}]],
     ("PUT", "/v1/retention/{rule}"): [[{**PREFIX, "max_messages": 99}]],
     ("DELETE", "/v1/retention/{rule}"): [[{}]],

@@ -137,6 +137,10 @@ def tenant_changes(tenant):
         tenant.ask("GET", target)
         tenant.ask("GET", f"{target}/certificate?wait=20s")
     tenant.attempt("POST", f"/v1/jobs/{job}:cancel")
+    case = OWN | {"from_uid": "cy", "own_prefix": "m-/cy/", "salt": "5a" * 16}
+    wait_until(lambda: "certificate" in tenant.peek("POST", "/v1/erasures", case).json, PATIENCE, "the certificate")
+    erasure = tenant.ask("POST", "/v1/erasures", case)["id"]
+    tenant.ask("GET", f"/v1/erasures/{erasure}/certificate")
 
 
 def tenant_reads(tenant):

@@ -14,6 +14,8 @@ PAGE, LINES = "docs/reference/routes.md", 4
 
 def first_items(value):
     if isinstance(value, dict):
+        if "certificate" in value:  # the page shows a whole one elsewhere
+            value = value | {"certificate": {"format": value["certificate"]["format"]}}
         return {key: first_items(member) for key, member in value.items()}
     return [first_items(item) for item in value[:1]] if isinstance(value, list) else value
 
