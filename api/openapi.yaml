@@ -6133,7 +6133,7 @@ components:
             - object
             - 'null'
             description: >-
-              With users, and `own_prefix` or `forget_channels`: the selected channels whose ids still contain a name. null if
+              With users, and `own_prefix` or `forget_channels`: the selected channels, other than own ones, whose ids still contain a name. null if
               the token may not read them, or the search has failed.
             properties:
               channel_count:

@@ -14,7 +14,8 @@ static void show_command(const json_t *channel)
     for (const char *at = jtree_get_text(channel, "channel_id", ""); *at != '\0'; at++)
         buf_append_bytes(&id, *at == '\'' ? bytes_of_string("'\\''") : bytes_of(at, 1));
 
-    ctl_notice("a match can be an accident; this forgets the first channel, and erases all messages that it has:");
+    ctl_notice(
+        "a match can be an accident; this forgets the first channel, and erases all messages that it has by then:");
     ctl_print_stderr("  lethectl erase --channel-type %" PRIu64 " --channel-id='%s' --forget-channels --file FILE\n",
                      jtree_get_u64(channel, "channel_type", 0), buf_string(&id));
     buf_done(&id);
@@ -36,7 +37,8 @@ static void show_named_channels(const json_t *leftovers)
     }
     if (count > json_array_size(channels))
         ctl_print_stderr("  and %" PRIu64 " more: see 'lethectl channel list'\n", count - json_array_size(channels));
-    show_command(json_array_get(channels, 0));
+    if (jtree_get_bool(json_array_get(channels, 0), "empty", false)) /* messages may be those of a new account */
+        show_command(json_array_get(channels, 0));
 }
 
 static void show_named_setting(const json_t *setting)

@@ -43,8 +43,9 @@ static bool has_a_name(struct bytes id, struct bytes users)
 
 static void add_channel(struct request *req, struct leftovers *found, const struct msg_channel *item)
 {
-    if (!found->seeks_names) {
-        found->own_channels++;
+    const struct selection own = selector_own_channels(found->selector);
+    if (own.channel_prefix.len > 0 && selection_has_channel(&own, item->channel)) {
+        found->own_channels += !found->seeks_names;
     } else if (selection_has_channel(&found->searched, item->channel) &&
                has_a_name(item->channel.id, found->searched.from_uid)) {
         struct named_channels *list = item->message_count == 0 ? &found->empty : &found->used;

@@ -120,6 +120,7 @@ def test_a_new_account_during_the_wait_is_a_notice():
         client.delete("/v1/consumers/search", expect=200)
         found = erase(client, body, "resume=true")
         equal((found["state"], found["newer_message_count"], found["newer_own_channel_count"]), ("closed", 1, 1))
+        equal([one["channel_id"] for one in found["named_channels"]["channels"]], ["c/anna/1"])
 
 
 def test_a_late_answer_leaves_the_erasure_incomplete():

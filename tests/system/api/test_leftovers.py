@@ -39,6 +39,9 @@ def test_a_second_erasure_tells_how_to_forget_the_chat():
         erase(daemon, err.split("  lethectl erase ")[1].split(" --file FILE")[0])
         equal([one["channel_id"] for one in daemon.ask("GET", "/v1/channels").json["channels"]], ["annual", "other"])
 
+        err = erase(daemon, "ann --forget-channels")[1]
+        check("2/annual" in err and "lethectl erase" not in err, err)
+
 
 def test_an_erasure_forgets_a_named_channel_that_a_job_has_emptied():
     with Daemon("--cluster-slot-count", "1") as daemon:
