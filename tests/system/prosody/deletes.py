@@ -2,6 +2,7 @@
 """What Prosody has deleted is never served again, and nothing else is deleted: under a hold, and while Lethe is slow or
 down. history.py draws such cases at random. These are the ones that need an exact order. run.py runs them."""
 import hashlib
+import json
 import os
 import re
 import signal
@@ -47,6 +48,31 @@ def test_the_next_owners_of_a_held_room_and_account_start_empty_and_keep_their_m
         wait_for_certificates(prosody, 2)
         left = {ROOM_LOG: 1, f"{HOST}/ann/archive": 1, f"{HOST}/bob/archive": 1}
         wait_until(lambda: site.message_counts(prosody) == left, PATIENCE, "only the new messages are left")
+
+
+def test_a_silent_consumer_keeps_an_erasure_open_but_not_its_certificate(site):
+    node, consumer = site.cluster.node(1), "/v1/consumers/silent"
+    with site.prosody() as prosody:
+        node.insist("PUT", consumer, {"channel_type": 7, "channel_prefix": f"xmpp/{prosody.folder.name}/"}, expect=200)
+        with Client(prosody, "ann") as ann:
+            ann.send(BOB, "old")
+        control(prosody, "delete", "ann")
+        wait_until(lambda: len(erasure_files(prosody, "*.json")) == 2, 3 * PATIENCE, "the certificates")
+        wait_for_log(prosody, "consumer silent has not confirmed")
+
+    pending = erasure_files(prosody, "*.pending")
+    equal(len(pending), 2, "the number of pending files")
+    for path in pending:  # as version 0.2.0 writes them
+        members = json.loads(path.read_text())
+        del members["token_hash"]
+        path.write_text(json.dumps(members))
+    node.insist("DELETE", consumer, expect=200)
+    with prosody:
+        wait_for_certificates(prosody, 2)
+    for path in erasure_files(prosody, "*.json"):
+        certificate = json.loads(path.read_text())
+        check(certificate["total"]["message_count"] > 0, certificate)
+        equal(certificate.get("consumers", {}).get("pending_count", 0), 0, "the pending consumers")
 
 
 def test_an_erasure_that_begins_late_spares_the_next_owner(site):

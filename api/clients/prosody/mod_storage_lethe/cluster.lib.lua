@@ -292,7 +292,7 @@ end
 -- nodes are silent, most attempts are also short, so that a queue of messages moves.
 function Cluster:try_once(timer, request)
     local is_quick = timer.begun < self.quick_attempts_until
-    local reply, failure = self:try_nodes(timer, request, is_quick and SLOW or self.first_attempt, timer.begun)
+    local reply, failure = self:try_nodes(timer, request, is_quick and SLOW or request.seconds, timer.begun)
     if not reply and not is_quick and now() >= timer.deadline then
         self.quick_attempts_until = now() + QUICK_ATTEMPTS_FOR
     end
@@ -308,17 +308,17 @@ function Cluster:insist(request)
     elseif self.is_down then
         reply, failure = self:try_once(timer, request)
     else
-        reply, failure = self:try_nodes(timer, request, self.first_attempt, timer.begun + GIVE_UP_AFTER)
+        reply, failure = self:try_nodes(timer, request, request.seconds, timer.begun + GIVE_UP_AFTER)
         self.is_down = not reply
     end
     return reply or Cluster.fail("unavailable", failure)
 end
 
 -- body: a table, nil, or a function that returns the table for each attempt. Returns the decoded reply, whose numbers
--- are floats, and its text.
-function Cluster:call(method, path, body)
+-- are floats, and its text. silence: the seconds that a node may take in addition to the usual time.
+function Cluster:call(method, path, body, silence)
     self:prepare()
-    local request = { method = method, path = path }
+    local request = { method = method, path = path, seconds = self.first_attempt + (silence or 0) }
     if type(body) == "function" then
         request.current_body = body
     elseif body then

@@ -3,8 +3,8 @@
 --
 -- An account needs two jobs of Lethe: "sent" erases the person's messages in all archives, and "archives" the person's
 -- own archives. A job can wait for days for a node, and the process that deletes an account can be prosodyctl. So each
--- job is first written to a file, NAME.pending. The server works through these files, and replaces each by NAME.json
--- and NAME.json.salt. Every step is safe to repeat.
+-- job is first written to a file, NAME.pending. The server repeats the request of each file until Lethe gives its
+-- verdict, and replaces the file by NAME.json and NAME.json.salt. Every step is safe to repeat.
 local async = require "util.async"
 local hex = require "util.hex"
 local jid_node = require "util.jid".node
@@ -12,6 +12,7 @@ local json = require "util.json"
 local lfs = require "lfs"
 local now = require "util.time".now
 local random = require "util.random"
+local sha256 = require "util.hashes".sha256
 local urlencode = require "util.http".urlencode
 
 local Cluster = module:require "cluster"
@@ -21,6 +22,8 @@ local Stores = module:require "stores"
 
 -- In seconds:
 local POLL_INTERVAL = 2
+local LONGEST_PAUSE = 60 -- between two requests for one erasure; each is a line in Lethe's audit log
+local SCAN_TIME = 60 -- for which a node may be silent while it checks what is left
 local NEW_JOB_AFTER = 3600 -- after a job has ended without a certificate
 
 local function random_digits(count)
@@ -49,6 +52,7 @@ end
 -- A pending file has { jid, deleted_at, selector, salt }, and later also:
 --
 --   job               the job that has begun
+--   token_hash        of the token that has begun it
 --   retry_at          in its place, after a job has ended without a certificate: when the next one is due
 --   began_ms          when the first job began
 --   has_later_owner   a later owner of the name has stored messages since then, which the next job must spare
@@ -78,6 +82,7 @@ function Erasures.new(host)
         floors = host.floors,
         cluster = Cluster.new(host.settings, true),
         folder = host.settings.erasures_folder .. "/" .. host.name,
+        next_request = {}, -- for each name, when it is due
         last_logged = {}, -- for each name, so that a lasting obstacle is logged once
     }, Erasures)
 end
@@ -116,6 +121,19 @@ function Erasures:own_channels(username)
     return channels
 end
 
+local function request_of(pending)
+    local request = { salt = pending.salt, erase = true, operator = "prosody", reason = "account deleted" }
+    for member, value in pairs(pending.selector) do
+        request[member] = value
+    end
+    return request
+end
+
+function Erasures:token_hash(pending)
+    return sha256(pending.salt .. (self.cluster.token or ""), true)
+end
+
+-- This route replies only when all slots have begun the job. From then on, a later owner may store messages.
 function Erasures:request_job(pending)
     -- A message that is still on its way would arrive after the job.
     if pending.selector.from_uid then
@@ -127,12 +145,7 @@ function Erasures:request_job(pending)
             self.floors:resolve(channel)
         end
     end
-
-    local request = { salt = pending.salt, erase = true, operator = "prosody", reason = "account deleted" }
-    for member, value in pairs(pending.selector) do
-        request[member] = value
-    end
-    return self.cluster:call("POST", "/v1/messages:delete", request).id
+    return self.cluster:call("POST", "/v1/messages:delete", request_of(pending)).id
 end
 
 local function waits_to_begin(pending)
@@ -144,7 +157,7 @@ function Erasures:start_job(name, pending)
     local job = self:request_job(pending)
     self:update(name, function(current)
         if current.salt == pending.salt then
-            current.job = job
+            current.job, current.token_hash = job, self:token_hash(pending)
         end
     end)
 end
@@ -192,14 +205,18 @@ function Erasures:start_next_job(name, pending)
 end
 
 function Erasures:save_certificate(name, pending)
-    local _, certificate = self.cluster:call("GET", "/v1/jobs/" .. urlencode(pending.job) .. "/certificate")
+    local path = "/v1/erasures/" .. urlencode(pending.job) .. "/certificate"
+    local _, certificate = self.cluster:call("GET", path, nil, SCAN_TIME)
     write_file(self:path(name, ".json.salt"), pending.salt .. "\n")
     write_file(self:path(name, ".json"), certificate)
+end
+
+function Erasures:finish(name, pending)
     local removed, err = os.remove(self:path(name, ".pending"))
     if not removed then
         Cluster.fail("file-error", err)
     end
-    self.last_logged[name] = nil
+    self.last_logged[name], self.next_request[name] = nil, nil
     module:log("info", "Erasure of %s: saved the certificate %s", pending.jid, self:path(name, ".json"))
 end
 
@@ -213,24 +230,43 @@ function Erasures:store_elsewhere(pending)
     end
 end
 
-function Erasures:follow_job(name, pending)
+-- Whether the request would find its erasure again. If it began a new one, that would erase a later owner of the name.
+function Erasures:is_known(pending)
     local ok, job = Cluster.try(self.cluster.call, self.cluster, "GET", "/v1/jobs/" .. urlencode(pending.job))
-    if not ok and job.status == 404 then
-        return self:retry_later(name, pending, "is unknown to Lethe")
-    elseif not ok then
+    if not ok and job.status ~= 404 then
         error(job)
     end
+    pending.began_ms = pending.began_ms or ok and math.tointeger(job.created_at) or nil
+    return ok and (not pending.token_hash or pending.token_hash == self:token_hash(pending))
+end
 
-    pending.began_ms = pending.began_ms or math.tointeger(job.created_at)
+function Erasures:follow_job(name, pending)
+    if now() < (self.next_request[name] or 0) then
+        return
+    end
+    self.next_request[name] = now() + math.min((now() - pending.deleted_at) / 30, LONGEST_PAUSE)
+    if pending.has_later_owner and not pending.selector.before and not self:is_known(pending) then
+        return self:retry_later(name, pending, "is unknown to Lethe, or was begun with another token")
+    end
+
+    local erasure = self.cluster:call("POST", "/v1/erasures?resume=true", request_of(pending), SCAN_TIME)
     local elsewhere = self:store_elsewhere(pending)
-    if job.state == "held" then
-        self:retry_later(name, pending, "had to leave messages that are under a legal hold")
-    elseif job.state == "failed" or job.state == "cancelled" then
-        self:retry_later(name, pending, "has the state " .. job.state)
+    pending.job, pending.began_ms = erasure.id, pending.began_ms or math.tointeger(erasure.started_at)
+    if erasure.state == "held" then
+        return self:retry_later(name, pending, "had to leave messages that are under a legal hold")
+    elseif erasure.state ~= "open" and erasure.state ~= "closed" then
+        return self:retry_later(name, pending, "has the state " .. tostring(erasure.state))
     elseif elsewhere then
-        self:retry_later(name, pending, "does not reach " .. elsewhere)
+        return self:retry_later(name, pending, "does not reach " .. elsewhere)
+    end
+
+    if erasure.certificate then
+        self:save_certificate(name, pending)
+    end
+    if erasure.state == "closed" then
+        self:finish(name, pending)
     else
-        self:save_certificate(name, pending) -- until it is ready, the problem says what the job waits for
+        self:log_once("info", name, pending.jid, erasure.summary)
     end
 end
 
@@ -261,8 +297,7 @@ function Erasures:for_each(action)
             action(name, pending)
         end)
         if not ok then
-            local waits_for_purge = problem.status == 409
-            self:log_once(waits_for_purge and "info" or "error", name, jid, tostring(problem))
+            self:log_once("error", name, jid, tostring(problem))
         end
     end
 end
