@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The export and the erasure of all that a user has."""
 import base64
-import contextlib
 import datetime
 import hashlib
 import io
@@ -11,8 +10,6 @@ import zipfile
 from collections.abc import Iterator
 
 from conversations import Refused, lethe
-
-from lethe import Conflict
 
 CHECKER = pathlib.Path(__file__).with_name("verify_certificate.py")
 INSTRUCTIONS = """Keep these files. They prove that our servers have erased the account {user}.
@@ -52,14 +49,19 @@ def export(user: str) -> Iterator[str]:
 
 
 def erase(user: str, key: str) -> dict:
-    """Starts the erasure, and returns its `job_id` and `salt`. The block refuses the rest of a growing answer.
+    """Starts the erasure or finds it again, and returns its state. The block refuses the rest of a growing answer.
 
-    The same key gives the same salt, and so the same job. A second job would certify that it has erased nothing.
+    The page stores the key before the first request. The same key gives the same salt, and so the same erasure.
     """
     salt = hashlib.sha256(f"{user}/{key}".encode()).hexdigest()[:32]
-    body = {"from_uid": user, "erase": True, "block": True, "forget_channels": True, "reason": "account deleted"}
-    job = lethe.request("POST", "/v1/messages:delete", body=body | {"salt": salt}, repeatable=True)
-    return {"job_id": job["id"], "salt": salt}
+    body = {"from_uid": user, "block": True, "forget_channels": True, "reason": "account deleted", "salt": salt}
+    erasure = lethe.request("POST", "/v1/erasures?wait=2s&resume=true", body=body, repeatable=True, wait=60)
+    return {
+        "state": erasure["state"],
+        "deleted": erasure["message_count"],
+        "held": erasure["held_message_count"],
+        "proof": f"proof/{erasure['id']}?salt={salt}" if "certificate" in erasure else None,
+    }
 
 
 def is_closed(user: str) -> bool:
@@ -68,28 +70,6 @@ def is_closed(user: str) -> bool:
     Each count says whether its user is blocked. That of one channel reads only one slot.
     """
     return lethe.count(user, channel=f"2/{user}/").get("blocked", False)
-
-
-def job_of(user: str, job_id: str) -> dict:
-    job = lethe.job(job_id)
-    if job.get("from_uid") != user:  # a job keeps the name of a blocked user
-        raise Refused(404, "This account has no such erasure.")
-    return job
-
-
-def erasure(user: str, job_id: str) -> dict:
-    """Returns the progress of an erasure. Its `state` is running, erased, held or failed."""
-    job = job_of(user, job_id)
-    report = {"progress": job["progress"], "deleted": job["message_count"], "held": job.get("held_message_count", 0)}
-    if job["state"] in ("failed", "cancelled"):
-        return report | {"state": "failed"}
-    if job["state"] == "held":
-        return report | {"state": "held"}
-    if job["state"] == "done":
-        with contextlib.suppress(Conflict):  # a node still has the texts in its files
-            lethe.job_certificate(job_id)
-            return report | {"state": "erased"}
-    return report | {"state": "running"}
 
 
 def keys() -> str:
@@ -105,7 +85,8 @@ def keys() -> str:
 
 def proof(user: str, job_id: str, salt: str) -> bytes:
     """Returns a ZIP archive with all that the user needs to check an erasure, also after this service has closed."""
-    job_of(user, job_id)
+    if lethe.job(job_id).get("from_uid") != user:  # a job keeps the name of a blocked user
+        raise Refused(404, "This account has no such erasure.")
     certificate, saved_keys = lethe.job_certificate(job_id), keys()
     if any(item["public_key"] not in saved_keys for item in json.loads(certificate)["members"]):
         raise Refused(502, "A server has stopped meanwhile. Try again in a moment.")

@@ -111,10 +111,6 @@ def delete_account(request: Request, user: str) -> Reply:
     return json_reply(accounts.erase(user, key_of(request)))
 
 
-def get_erasure(request: Request, user: str) -> Reply:
-    return json_reply(accounts.erasure(user, request.name))
-
-
 def get_keys(request: Request, user: str) -> Reply:
     return Reply([accounts.keys().encode()], "text/plain")
 
@@ -142,7 +138,6 @@ ROUTES: dict[str, Callable[[Request, str], Reply]] = {
     "GET account": get_account,
     "GET export": get_export,
     "DELETE account": delete_account,  # ?key=
-    "GET erasure": get_erasure,  # /JOB
     "GET keys": get_keys,
     "GET proof": get_proof,  # /JOB?salt=
     "POST logout": post_logout,

@@ -160,12 +160,14 @@ class User:
         self.has_messages(2)
         return page
 
-    def erase(self):
-        begun = self.ask("DELETE", "/account").json
-        job, self.proof = begun["job_id"], "/proof/{job_id}?salt={salt}".format(**begun)
-        User(self.site).ask("GET", f"/erasure/{job}", expect=404)
-        wait_until(lambda: self.ask("GET", f"/erasure/{job}").json["state"] != "running", PATIENCE, "the erasure")
-        return self.ask("GET", f"/erasure/{job}").json
+    def erase(self, key="a"):
+        def final_report():
+            report = self.ask("DELETE", f"/account?key={key}").json
+            return report["state"] != "open" and report
+
+        report = wait_until(final_report, PATIENCE, "the erasure")
+        self.proof = report["proof"] and "/" + report["proof"]
+        return report
 
 
 class Page:
@@ -387,7 +389,7 @@ def test_a_legal_hold(site):
     user.ask("POST", "/delete/held", expect=423)
     report = user.erase()
     check(report["state"] == "held" and report["deleted"] == 4 and report["held"] >= 4, report)
-    user.ask("GET", user.proof, expect=423)
+    equal(user.proof, None)
     equal({one["conversation"] for one in user.ask("GET", "/export").json["messages"]}, {"held"})
     user.ask("POST", "/ask/other", "three", expect=403)
     equal((user.titles(), Page(user, "held").turns), ([], {}), "a closed account is shown")
@@ -483,7 +485,7 @@ def test_the_404_of_a_proxy_is_no_answer(site):
     port = free_port()
     with serving(Proxy) as proxy:
         process = site.start(port, servers=f"127.0.0.1:{proxy}")
-        User(site).ask("GET", "/erasure/delete-0123456789abcdef", expect=502, port=port)
+        User(site).ask("GET", "/proof/delete-0123456789abcdef?salt=" + 32 * "0", expect=502, port=port)
         process.kill()
 
 
@@ -548,7 +550,7 @@ def test_the_proof_has_all_that_its_check_needs(site):
     printed = run([LETHECTL, "key", "list", "-s", site.node.address])[1]
     equal(keys.decode().split(), printed.split("\n", 1)[1].split())
 
-    equal(user.erase()["state"], "erased")
+    equal(user.erase()["state"], "closed")
     User(site).ask("GET", user.proof, expect=404)
     for earlier_keys in (None, keys):
         output = check_proof(user.ask("GET", user.proof).body, earlier_keys)
@@ -564,7 +566,7 @@ def test_answers_that_outlast_the_erasure(site):
         calls.append(site.say(text))
         Page(user, name).grows_to(text)
     check(retry(lambda: site.found(text), PATIENCE, "the search finds the text before the erasure"))
-    equal(user.erase()["state"], "erased")
+    equal(user.erase()["state"], "closed")
     calls[0].put(text)
     calls[1].put(END)
     elapse(0.3)
@@ -579,13 +581,22 @@ def test_a_repeated_erasure_is_the_same_one(site):
     user.ask("POST", "/ask/talk", "one")
     site.say("1", END)
     Page(user).shows("one", "1")
-    first = user.ask("DELETE", "/account?key=a").json
-    wait_until(
-        lambda: user.ask("GET", f"/erasure/{first['job_id']}").json["state"] == "erased", PATIENCE, "the erasure"
-    )
-    equal(user.ask("DELETE", "/account?key=a").json, first)
-    other = User(site).ask("DELETE", "/account?key=a").json
-    check(other["job_id"] != first["job_id"] and other["salt"] != first["salt"], other)
+    first = user.erase()
+    equal(user.erase(), first)
+    check(first["deleted"] > 0 and User(site).erase()["proof"] != first["proof"], first)
+
+
+def test_a_silent_consumer_keeps_an_erasure_open_but_not_its_proof(site):
+    user = User(site)
+    user.talk()
+    site.node.ask("PUT", "/v1/consumers/silent", {"channel_prefix": f"{user.id}/"}, expect=200)
+    try:
+        proof = wait_until(lambda: user.ask("DELETE", "/account?key=a").json["proof"], PATIENCE, "the proof")
+        check(check_proof(user.ask("GET", f"/{proof}").body).startswith("VALID"))
+        equal(user.ask("DELETE", "/account?key=a").json["state"], "open")
+    finally:
+        site.node.ask("DELETE", "/v1/consumers/silent", expect=200)
+    equal(user.erase()["state"], "closed")
 
 
 def test_the_id_of_an_account_does_not_open_it(site):
@@ -651,7 +662,7 @@ def test_a_cluster_with_tokens_and_its_own_authority(_site):
             user = User(types.SimpleNamespace(port=port))
             user.ask("POST", "/ask/talk", "hello")
             equal(len(user.ask("GET", "/titles").json), 1)
-            equal(user.erase()["state"], "erased")
+            equal(user.erase()["state"], "closed")
             equal(len(user.ask("GET", "/keys").body.splitlines()), 1)
 
 
@@ -847,13 +858,6 @@ def test_in_a_browser(site):
         shows(browser, "#result", "not all is erased", "deleted 2 items", "keep 2 items")
         browser.shot("assistant-held")
         equal(browser.complaints(), [])
-
-        # Lethe does not know the job, as while the server is connected to an empty cluster.
-        lost = json.dumps({"account": new_owner, "job_id": "delete-0123456789abcdef", "salt": "0" * 32})
-        browser.run("localStorage.erasure = arguments[0]", lost)
-        browser.call("POST", "/refresh", {})
-        shows(browser, "#result", "cannot find", "again")
-        equal(browser.run("return localStorage.erasure"), lost)
 
 
 if __name__ == "__main__":

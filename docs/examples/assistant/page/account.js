@@ -1,25 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
-// "Your data": the export, and the erasure with its progress. The browser keeps the job and its salt until the user
-// has seen the result, so both outlast a reload and a restart of the server.
+// "Your data": the export, and the erasure with its progress. The browser stores the key of an erasure before
+// the first request, and until the user has seen the result. So it outlasts a reload and a restart of the server.
 import { $, action, call, confirmIn, randomId, sleep } from "./common.js";
 import * as sidebar from "./sidebar.js";
 
 const json = async (method, path, query) => (await call(method, path, query)).json();
 const items = (count) => `${count.toLocaleString("en")} ${count === 1 ? "item" : "items"}`;
 
-/** Returns the heading and the text for a report of accounts.erasure. */
-function describe({ state, deleted, held }) {
-  if (state === "erased" && deleted === 0) {
+/** Returns the heading and the text for a report of accounts.erase. */
+function describe({ state, deleted, held, proof }) {
+  if (state === "open" && proof) {
+    return ["Your account is almost erased", "Our servers have erased it. Another of our systems has yet to confirm."];
+  }
+  if (state === "closed" && deleted === 0) {
     return ["We found nothing to erase", "Your account had no questions, answers or titles. It is now closed."];
   }
   switch (state) {
-    case "running":
+    case "open":
       return [
         "Erasing your account…",
         `${items(deleted)} deleted so far. Each server also clears its files. ` +
         "You can close this page and return later.",
       ];
-    case "erased":
+    case "closed":
       return [
         "Your account is erased",
         `We erased your questions, answers and titles: ${items(deleted)}. Every server has confirmed that its files ` +
@@ -31,21 +34,18 @@ function describe({ state, deleted, held }) {
         `We deleted ${items(deleted)}. We are legally required to keep ${held ? items(held) : "some records"} ` +
         "for now, so there is no certificate yet. To ask about this, give us the id of your account.",
       ];
-    case "unknown":
-      return ["We cannot find your erasure", "We may have removed its record, or restored a backup. Erase again."];
     default:
       return ["The erasure has not finished", `It stopped after ${items(deleted)}. Others may remain.`];
   }
 }
 
 function show(report) {
-  const isRunning = report.state === "running";
-  const mustRepeat = ["failed", "unknown"].includes(report.state);
+  const isRunning = report.state === "open";
+  const mustRepeat = !["open", "closed", "held"].includes(report.state);
   [$("result-title").textContent, $("result-text").textContent] = describe(report);
   $("progress").hidden = !isRunning;
-  if (report.progress > 0) $("progress").value = report.progress;
-  else $("progress").removeAttribute("value");
-  $("proof").hidden = report.state !== "erased";
+  $("proof").hidden = !report.proof;
+  $("proof-file").href = report.proof ?? "";
   $("erase-again").hidden = !mustRepeat;
   $("done").hidden = isRunning || mustRepeat;
   if (!$("result").open) $("result").showModal();
@@ -55,19 +55,16 @@ function show(report) {
 /** Follows the erasure that this browser has begun, if there is one. */
 export async function followErasure() {
   if (!localStorage.erasure) return;
-  const { account, job_id, salt } = JSON.parse(localStorage.erasure);
-  if (account !== (await json("GET", "account")).id) return; // it belongs to another login
+  const { account, key } = JSON.parse(localStorage.erasure);
+  if (!key || account !== (await json("GET", "account")).id) return; // it belongs to another login
 
   $("result-account").textContent = account;
-  $("proof-file").href = `proof/${job_id}?salt=${salt}`;
-  let isRunning = show({ state: "running", progress: 0, deleted: 0 });
+  let isRunning = show({ state: "open", deleted: 0 });
   while (isRunning) {
     try {
-      isRunning = show(await json("GET", `erasure/${job_id}`));
-    } catch (error) {
-      // The salt stays, because nothing else has it, and the job may be found again.
-      if (error.status === 404) isRunning = show({ state: "unknown" });
-      else $("result-text").textContent = "The server cannot be reached. The erasure continues.";
+      isRunning = show(await json("DELETE", "account", { key }));
+    } catch {
+      $("result-text").textContent = "The server cannot be reached. This page keeps trying.";
     }
     if (isRunning) await sleep(500);
   }
@@ -76,10 +73,7 @@ export async function followErasure() {
 
 async function erase() {
   const { id } = await json("GET", "account");
-  sessionStorage.erasureKey ??= randomId(); // if the reply is lost, the next attempt finds the same job
-  const job = await json("DELETE", "account", { key: sessionStorage.erasureKey });
-  localStorage.erasure = JSON.stringify({ account: id, ...job });
-  sessionStorage.removeItem("erasureKey");
+  localStorage.erasure = JSON.stringify({ account: id, key: randomId() });
   await followErasure();
 }
 
