@@ -19,7 +19,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -186,8 +185,8 @@ func TestAWriteWhoseContextEnds(t *testing.T) {
 func TestAnErasureWhoseContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clientWith(t, func(r *http.Request) (*http.Response, error) {
-			if r.Method == http.MethodPost {
-				return replying(`{"id":"job-1"}`), nil
+			if !r.URL.Query().Has("wait") {
+				return replying(`{"id":"job-1","state":"open"}`), nil
 			}
 			return silent(r)
 		})
@@ -403,49 +402,6 @@ func TestALargeBodyWaitsForTheNode(t *testing.T) {
 		t.Error(err)
 	}
 	wantError(t, post("/never"), ErrInvalid)
-}
-
-func TestAnErasureThatLeavesAnOwnChannel(t *testing.T) {
-	const denied, down = "403", "503"
-	for _, one := range []struct {
-		list, dryRun string
-		want         error
-	}{
-		{`{"more":false,"channels":[]}`, "", nil},
-		{`{"more":false,"channels":[{"channel_type":2,"channel_id":"ann/1"}]}`, "", ErrConflict},
-		{down, "", ErrOutcomeUnknown},
-		{denied, `{"own_channels":{"channel_count":0}}`, nil},
-		{denied, `{"own_channels":{"channel_count":1}}`, ErrConflict},
-		{denied, `{}`, ErrOutcomeUnknown},
-	} {
-		c := clientOf(t, "node.test", &Options{RetryFor: -1, Transport: transportFunc(
-			func(r *http.Request) (*http.Response, error) {
-				reply := `{"id":"job-1","own_channels_job_id":"job-2","state":"done","signature":"a"}`
-				if r.URL.Path == "/v1/channels" {
-					reply = one.list
-				} else if r.Body != nil {
-					if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), `"dry_run":true`) {
-						reply = one.dryRun
-					}
-				}
-				if status, err := strconv.Atoi(reply); err == nil {
-					refusal := replying(`{"status":` + reply + `,"code":"refused"}`)
-					refusal.StatusCode = status
-					refusal.Header = http.Header{"Content-Type": {"application/problem+json"}}
-					return refusal, nil
-				}
-				return replying(reply), nil
-			},
-		)})
-		erasure, err := c.Erase(t.Context(), FromUser("ann").WithOwnPrefix("2/ann/"), nil)
-		wantError(t, err, one.want)
-		switch problem := problemOf(err); {
-		case one.want == ErrOutcomeUnknown && problem.Salt == "",
-			one.want != ErrOutcomeUnknown && (erasure.Certificate == nil || erasure.Salt == ""),
-			one.want == ErrConflict && problem.Code != "incomplete":
-			t.Errorf("%v: got %v, %#v", one, erasure, err)
-		}
-	}
 }
 
 // No single call lasts long enough to notice that the node hangs.

@@ -17,8 +17,8 @@ var (
 	ErrDenied = errors.New("denied")
 	// ErrNotFound: the object does not exist, or was deleted (404, 410).
 	ErrNotFound = errors.New("not found")
-	// ErrConflict: the channel or the message has changed, or a certificate is not ready (409, 412). With the code
-	// "incomplete", Erase has finished, but an own channel is left.
+	// ErrConflict: the channel or the message has changed, or a certificate is not ready (409, 412). From Erase, the
+	// code "incomplete" means that an own channel is left, and "outdated" that the salt is that of an earlier erasure.
 	ErrConflict = errors.New("conflict")
 	// ErrAlreadyDeleted: the ClientMsgNo of a send belongs to a message that was deleted, so it was not stored again.
 	// The other messages of a batch are stored. It is a kind of ErrConflict.
@@ -35,7 +35,7 @@ var (
 	//
 	//   - Send, Batch, SendMany: repeat the call with the error's RetryKey as ClientMsgNo.
 	//   - If the error has Ranges, pass them to DeleteRanges. A repetition of the call could delete later messages.
-	//   - Erase: repeat the call with the error's Salt. If the error has a JobID, the erasure goes on meanwhile.
+	//   - Erase: repeat the call with the error's Salt, and Resume. If the error has a JobID, the erasure goes on.
 	//   - Do: repeat the call only if it is safe to carry out twice.
 	//   - Otherwise, repeat the call.
 	ErrOutcomeUnknown = errors.New("outcome unknown")

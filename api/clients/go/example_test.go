@@ -4,12 +4,13 @@ package lethe_test
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"log"
 	"os"
 	"sync"
-	"time"
 
 	"lethe"
 )
@@ -190,7 +191,10 @@ func ExampleClient_Erase() {
 		log.Fatal(err)
 	}
 	carl := lethe.FromUser("carl").InPrefix("2/examples/")
-	erasure, err := client.Erase(ctx, carl, &lethe.EraseOptions{Reason: "request 17", Wait: 5 * time.Minute})
+	var random [16]byte
+	rand.Read(random[:])
+	salt := hex.EncodeToString(random[:]) // Store it with the request first. After a crash, repeat the call with it.
+	erasure, err := client.Erase(ctx, carl, &lethe.EraseOptions{Reason: "request 17", Salt: salt, Resume: true})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -5,11 +5,10 @@ package lethe
 import (
 	"cmp"
 	"context"
-	"encoding/json/v2"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 )
 
@@ -29,9 +28,12 @@ type JobOptions struct {
 type EraseOptions struct {
 	Reason, Operator      string
 	Block, ForgetChannels bool
-	// Salt is only for that of an ErrOutcomeUnknown, to continue its erasure. That spares the messages that came since.
+	// Salt is 32 random hex digits, new for each erasure. Store it first: after a crash, only it leads to the proof.
 	Salt string
-	// Wait is how long the call waits, by default an hour. If it is negative, the call looks once.
+	// Resume says that Salt was made for this request, so messages that came after its erasure began are no failure.
+	Resume bool
+	// Wait is by default an hour, or less if only consumers that have stopped are missing. If it is negative, the call
+	// looks once.
 	Wait time.Duration
 }
 
@@ -47,8 +49,14 @@ type StartedJob struct {
 // An Erasure is the result of [Client.Erase].
 type Erasure struct {
 	StartedJob
-	// Certificate is JSON, with the bytes that the node has sent. With an own prefix, it covers both jobs.
-	Certificate      []byte `json:"certificate"`
+	Certificate    []byte `json:"certificate"` // JSON, with the bytes that the node has sent
+	MessageCount   int64  `json:"message_count"`
+	NothingMatched bool   `json:"nothing_matched"` // no message at all, or none for one of the names
+	Repeated       bool   `json:"repeated"`        // an earlier request with the given salt has begun the erasure
+	// These came after it began, and remain. They may be those of a new account.
+	NewerMessageCount    int64 `json:"newer_message_count"`
+	NewerOwnChannelCount int64 `json:"newer_own_channel_count"`
+	// OwnChannelsJobID is the request id of the own channels' records in the delete log.
 	OwnChannelsJobID string `json:"own_channels_job_id,omitzero"`
 }
 
@@ -74,33 +82,35 @@ func jobPath(jobID string) (string, error) {
 	return pathWith("/v1/jobs/", "a job id", jobID)
 }
 
-func (c *Client) beginJobs(ctx context.Context, selector Selector, o JobOptions, salt string) (Erasure, error) {
-	wire, err := selector.checked()
-	if err != nil {
-		return Erasure{}, err
-	}
-	body := struct {
-		wireSelector
-		JobOptions
-		Salt string `json:"salt"`
-	}{wire, o, salt}
-	type reply struct {
-		ID        string   `json:"id"`
-		OwnID     string   `json:"own_channels_job_id"`
-		Unmatched []string `json:"unmatched_from_uids"`
-	}
-	convert := func(r *reply, _ http.Header) (Erasure, bool) {
-		begun := Erasure{JobID: r.ID, Salt: salt, UnmatchedFromUIDs: r.Unmatched, OwnChannelsJobID: r.OwnID}
-		return begun, r.ID != "" && (r.OwnID != "" || wire.OwnPrefix == "")
-	}
-	return c.newAttempts(&effect{}).fetch(ctx, post("/v1/messages:delete", &body), plainDecoding, convert)
+type jobBody struct {
+	wireSelector
+	JobOptions
+	Salt string `json:"salt"`
+}
+
+// A jobReply is the reply to a jobBody.
+type jobReply struct {
+	Erasure
+	ID      string         `json:"id"`
+	State   string         `json:"state"`
+	Summary string         `json:"summary"`
+	Held    int64          `json:"held_message_count"`
+	Stalled bool           `json:"stalled"`
+	Resume  bool           `json:"resume"`
+	Proof   jsontext.Value `json:"certificate"`
 }
 
 // StartDelete starts a job that deletes the selected messages, and does not wait for it.
 func (c *Client) StartDelete(ctx context.Context, selector Selector, options *JobOptions) (StartedJob, error) {
 	selector = selector.refuseIf(selector.wire.OwnPrefix != "", "an own prefix is for Erase, not for StartDelete")
-	// With an old salt, the node would return the old job and delete nothing.
-	begun, err := c.beginJobs(ctx, selector, orZero(options), newKey())
+	wire, err := selector.checked()
+	if err != nil {
+		return StartedJob{}, err
+	}
+	body := jobBody{wire, orZero(options), newKey()} // with an old salt, the node would delete nothing
+	isOurs := func(r *jobReply) bool { return r.ID != "" }
+	begun, err := c.fetch(ctx, post("/v1/messages:delete", &body), &effect{}, isOurs)
+	begun.JobID = begun.ID
 	return begun.StartedJob, err
 }
 
@@ -111,16 +121,21 @@ func (c *Client) StartDelete(ctx context.Context, selector Selector, options *Jo
 // period, use [Client.StartDelete] with Erase.
 //
 // When the wait or the context ends, it fails with [ErrOutcomeUnknown], and the erasure goes on. It fails with
-// [ErrHeld] if a legal hold keeps some messages, and with [ErrIncomplete] if a job is cancelled.
-//
-// If an own channel is left at the end, for example because someone wrote to it meanwhile, it fails with [ErrConflict]
-// and the code "incomplete". It then also returns the result, for what was erased. Keep that, stop the writer, and
-// erase again without a Salt. With a token that may not read, it notices only the own channels that have messages.
+// [ErrHeld] if a legal hold keeps some messages, with [ErrIncomplete] after a cancel, and with [ErrConflict]. If a
+// certificate exists, it returns the result also with an error. Keep that.
 func (c *Client) Erase(ctx context.Context, selector Selector, options *EraseOptions) (Erasure, error) {
 	o := orZero(options)
+	wire, err := selector.refuseIf(selector.hasTime(), "Erase takes no times: for a period, call StartDelete").checked()
+	if err != nil {
+		return Erasure{}, err
+	}
 	salt, end := keyOr(o.Salt), time.Now().Add(cmp.Or(o.Wait, time.Hour))
-	selector = selector.refuseIf(selector.hasTime(), "Erase takes no times: for a period, call StartDelete")
-	erasure, err := c.beginJobs(ctx, selector, JobOptions{true, o.Reason, o.Operator, o.Block, o.ForgetChannels}, salt)
+	r := post("/v1/erasures", &jobBody{wire, JobOptions{true, o.Reason, o.Operator, o.Block, o.ForgetChannels}, salt})
+	ask := func(resume bool, wait time.Duration, e *effect) (jobReply, error) {
+		r.query, r.wait, r.silence = query("").withFlag("resume", resume), wait, scanTime
+		return c.fetch(ctx, r, e, func(reply *jobReply) bool { return reply.State != "" })
+	}
+	reply, err := ask(o.Resume || o.Salt == "", 0, &effect{}) // it does not wait, so that the id is known
 	if err != nil {
 		if errors.Is(err, ErrOutcomeUnknown) {
 			problemOf(err).Salt = salt
@@ -128,99 +143,46 @@ func (c *Client) Erase(ctx context.Context, selector Selector, options *EraseOpt
 		return Erasure{}, err
 	}
 
-	erasure.Certificate, err = c.confirmedCertificate(ctx, erasure.JobID, end)
-	if err == nil && erasure.OwnChannelsJobID != "" {
-		var own []byte
-		own, err = c.confirmedCertificate(ctx, erasure.OwnChannelsJobID, end)
-		const format = `{"format":"lethe-case-certificate-1","user":%s,"own_channels":%s}` + "\n"
-		erasure.Certificate = fmt.Appendf(nil, format, erasure.Certificate, own)
+	var erasure Erasure
+	for isRepeated := reply.Repeated && o.Salt != ""; ; {
+		if reply.Proof != nil && (reply.Resume || reply.State != "open") {
+			erasure = reply.Erasure
+			erasure.JobID, erasure.Salt, erasure.Certificate, erasure.Repeated = reply.ID, salt, reply.Proof, isRepeated
+		}
+		if reply.State != "open" || time.Until(end) <= 0 || (o.Wait == 0 && reply.Stalled) {
+			break
+		}
+		var next jobReply
+		if err = sleep(ctx, waitPause); err == nil {
+			next, err = ask(reply.Resume, min(time.Until(end), maxWait), nil)
+		}
+		if err == nil {
+			reply = next
+		} else if !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrClosed) || ctx.Err() != nil {
+			break
+		}
 	}
-	isLeft := false
-	if err == nil && erasure.OwnChannelsJobID != "" {
-		isLeft, err = c.hasOwnChannel(ctx, selector.wire)
-	}
+
+	problem := &Error{kind: ErrConflict, Status: http.StatusConflict, Code: "conflict", Detail: reply.Summary}
 	switch {
-	case err == nil && isLeft:
-		const detail = "an own channel is still there, for example because someone wrote to it after the erasure " +
-			"began: stop that writer, and erase again without a salt"
-		return erasure, &Error{kind: ErrConflict, Status: http.StatusConflict, Code: "incomplete", Detail: detail}
-	case err == nil:
+	case reply.State == "closed" && erasure.Certificate != nil:
 		return erasure, nil
-	case errors.Is(err, ErrHeld), errors.Is(err, ErrIncomplete):
-		return Erasure{}, err
+	case reply.State == "held", reply.State == "cancelled":
+		return Erasure{}, checkJob(Job{ID: reply.ID, State: reply.State, HeldMessageCount: reply.Held})
+	case reply.State == "incomplete", reply.State == "outdated":
+		problem.Code = reply.State
+		return erasure, problem
+	case err != nil:
+		problem = problemOf(err)
+		problem.Detail += ", and " + reply.Summary
 	}
-	unknown := problemOf(err).as(ErrOutcomeUnknown) // the detail of a conflict says what is open
-	unknown.JobID, unknown.Salt = erasure.JobID, salt
-	return Erasure{}, unknown
-}
-
-// hasOwnChannel also finds a channel of which only the name is left, unless the token may not list channels.
-func (c *Client) hasOwnChannel(ctx context.Context, selector wireSelector) (bool, error) {
-	prefix := filter{selector.OwnChannelType, selector.OwnPrefix}.prefix()
-	left, err := c.Channels(prefix, &ChannelsOptions{Limit: 1}).Collect(ctx)
-	if !errors.Is(err, ErrDenied) || problemOf(err).Code == "http_error" { // a proxy says nothing about the roles
-		return len(left) > 0, err
-	}
-
-	body := struct {
-		wireSelector
-		DryRun bool `json:"dry_run"`
-	}{selector, true}
-	type reply struct {
-		Own *PartCounts `json:"own_channels"`
-	}
-	r := post("/v1/messages:delete", &body)
-	r.silence = scanTime
-	counts, err := c.fetch(ctx, r, nil, func(w *reply) bool { return w.Own != nil })
-	return orZero(counts.Own).ChannelCount > 0, err
-}
-
-// confirmedCertificate returns one in which no consumer is pending. The node itself waits only for nodes and backups.
-func (c *Client) confirmedCertificate(ctx context.Context, jobID string, end time.Time) ([]byte, error) {
-	for {
-		text, err := c.JobCertificate(ctx, jobID, time.Until(end))
-		if err != nil || hasNoPendingConsumer(text) {
-			return text, err
-		}
-		job, err := c.job(ctx, jobID, Confirmed, end)
-		if err != nil {
-			return nil, err
-		}
-		if !job.ConfirmedEverywhere {
-			var names []string
-			for _, consumer := range job.Consumers {
-				if consumer.State != "confirmed" {
-					names = append(names, consumer.Name)
-				}
-			}
-			who := cmp.Or(strings.Join(names, ", "), "some that this token does not see")
-			detail := "these consumers have not confirmed: " + who
-			return nil, &Error{kind: ErrConflict, Status: http.StatusConflict, Code: "conflict", Detail: detail}
-		}
-		if err := sleep(ctx, waitPause); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// hasNoPendingConsumer is true without the member "consumers", and false if that is null: the node does not know.
-func hasNoPendingConsumer(certificate []byte) bool {
-	type counts struct {
-		Pending int64 `json:"pending_count"`
-	}
-	members := struct {
-		Consumers *counts `json:"consumers"`
-	}{&counts{}}
-	return json.Unmarshal(certificate, &members) == nil && members.Consumers != nil && members.Consumers.Pending == 0
+	problem.JobID, problem.Salt = reply.ID, salt
+	return erasure, problem.as(ErrOutcomeUnknown)
 }
 
 // Job returns the state of a job.
 func (c *Client) Job(ctx context.Context, jobID string, options *WaitOptions) (Job, error) {
 	stage, end := options.goal()
-	return c.job(ctx, jobID, stage, end)
-}
-
-func (c *Client) job(ctx context.Context, jobID string, stage Stage, end time.Time) (Job, error) {
 	path, err := jobPath(jobID)
 	if err != nil {
 		return Job{}, err
@@ -230,8 +192,7 @@ func (c *Client) job(ctx context.Context, jobID string, stage Stage, end time.Ti
 }
 
 // checkJob returns an error if the job will never have a certificate.
-func (c *Client) checkJob(ctx context.Context, path string) error {
-	job, err := c.fetch(ctx, get(path, ""), nil, (*Job).isOurs)
+func checkJob(job Job) error {
 	switch {
 	case job.State == "held":
 		const format = "a legal hold keeps %d messages, and the others are deleted: erase again when it is lifted"
@@ -243,16 +204,16 @@ func (c *Client) checkJob(ctx context.Context, path string) error {
 		detail := "the job has ended in the state '" + job.State + "', so messages may remain: erase again"
 		return &Error{kind: ErrIncomplete, Code: job.State, Detail: detail, JobID: job.ID}
 	}
-	return err
+	return nil
 }
 
 // JobCertificate is [Client.Certificate] for a job. It fails with [ErrHeld] or [ErrIncomplete] as [Client.Erase] does.
 func (c *Client) JobCertificate(ctx context.Context, jobID string, wait time.Duration) ([]byte, error) {
-	path, err := jobPath(jobID)
+	path, err := pathWith("/v1/erasures/", "a job id", jobID)
 	if err != nil {
 		return nil, err
 	}
-	return c.certificate(ctx, path, time.Now().Add(wait), true)
+	return c.certificate(ctx, path, time.Now().Add(wait), jobID)
 }
 
 // JobsOptions are those of [Client.Jobs].

@@ -5,7 +5,6 @@ package lethe
 import (
 	"cmp"
 	"context"
-	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
 	"io"
@@ -14,7 +13,6 @@ import (
 )
 
 const (
-	jobWait   = 2 * time.Second        // between two looks at the state of a job
 	waitPause = 200 * time.Millisecond // before a node is asked again to wait
 )
 
@@ -110,30 +108,26 @@ func (c *Client) Certificate(ctx context.Context, deleteID string, wait time.Dur
 	if err != nil {
 		return nil, err
 	}
-	return c.certificate(ctx, path, time.Now().Add(wait), false)
+	return c.certificate(ctx, path, time.Now().Add(wait), "")
 }
 
-func (c *Client) certificate(ctx context.Context, path string, end time.Time, isJob bool) ([]byte, error) {
+func (c *Client) certificate(ctx context.Context, path string, end time.Time, jobID string) ([]byte, error) {
 	var text []byte
 	r := get(path+"/certificate", "")
 	r.take = func(_ http.Header, body io.Reader) (err error) {
 		var signed struct {
-			Signature jsontext.Value `json:"signature"`
+			Format string `json:"format"`
 		}
 		text, err = io.ReadAll(body)
-		if err == nil && (json.Unmarshal(text, &signed) != nil || signed.Signature == nil) {
+		if err == nil && (json.Unmarshal(text, &signed) != nil || signed.Format == "") {
 			err = errStrange
 		}
 		return err
 	}
-	hold := maxWait
-	if isJob {
-		hold = jobWait
-	}
 
 	var open error // the last refusal, which says what the certificate waits for
 	for {
-		r.wait = min(time.Until(end), hold)
+		r.wait = min(time.Until(end), maxWait)
 		err := c.newAttempts(nil).call(ctx, r)
 		if err == nil {
 			return text, nil
@@ -142,8 +136,9 @@ func (c *Client) certificate(ctx context.Context, path string, end time.Time, is
 		if isPending {
 			open = err
 		}
-		if isJob && (isPending || errors.Is(err, ErrHeld)) {
-			if err := c.checkJob(ctx, path); err != nil && !errors.Is(err, ErrUnavailable) {
+		if jobID != "" && (isPending || errors.Is(err, ErrHeld)) {
+			job, err := c.Job(ctx, jobID, nil)
+			if err := cmp.Or(err, checkJob(job)); err != nil && !errors.Is(err, ErrUnavailable) {
 				return nil, err
 			}
 		}

@@ -17,6 +17,7 @@ OTHER_FORMS = {
     "tailMessages": "tail",
     "followChanges": "feed",
     "setConsumer": "feed",
+    "getJobCertificate": "job_certificate",  # one part of getErasureCertificate
 }
 
 # What a method sends of its own accord, although the contract has another default or none.
@@ -34,7 +35,7 @@ OWN_MEMBERS = {
     "delete_before": {"before", "dry_run", "ranges", "clamp"},  # a dry run, and then its ranges
     "delete_since": {"since", "dry_run", "ranges", "clamp"},
     "clear": {"keep", "dry_run", "ranges", "clamp"},
-    "erase": {"erase", "salt", "wait", "wait_for"},
+    "erase": {"erase", "salt", "wait", "resume"},
     "start_delete": {"salt"},
     "deletes": {"channel_type", "channel_prefix"},
     "set_rule": {"channel_type", "channel_prefix"},

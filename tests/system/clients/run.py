@@ -15,7 +15,7 @@ import sys
 from tests.lib import MissingTool, Runner, TemporaryCluster, free_port, run, tests_in
 from tests.lib.programs import CLIENT_PYTHON
 
-from . import answers, contract, golang, leaders, packages, server_lists, suite
+from . import answers, contract, golang, leaders, packages, server_lists, suite, verdicts
 from .drivers import COMPILED, HERE, IS_FULL, BrowserDriver, ProcessDriver, for_each, self_signed
 
 PYTHON_PLACES = ["plain", "fork", "loops", "cancels"]
@@ -178,6 +178,8 @@ def run_leader_tests(words, places, results):
     with drivers_in(places) as (drivers, origins):
         tests = {name: test for name, test in tests.items() if drivers_for(test, drivers)}
         runner.run_all(tests, lambda: leaders.cluster(drivers, origins))
+    for test in selected({"all: the verdicts of erasures": (verdicts.check_table, places)}, words):
+        runner.run(*test)
     results.send(runner.counts)
 
 

@@ -139,7 +139,7 @@ def test_lost_replies(nodes, call):
         faults += [intact, lost_before_a_send]  # the first request of clear only counts
         call("clear", room)
         equal(payloads(call("history", room)), ["later"])
-        faults += [lost, intact, cut]
+        faults += [lost, cut]
         check(json.loads(call("erase", user)["certificate"]))
         equal(call("history", room), [])
 
@@ -630,15 +630,11 @@ def test_a_condition_survives_a_proxy(nodes, call):
         equal(call.error("clear", room, if_match=call("channel", room)["etag"]), ["Invalid", "bad_parameter"])
 
 
-def test_an_erasure_that_has_not_finished_fails(nodes, call):
-    user = f"unfinished-{call.name}"
-    pending = refusal(409, "conflict")
-    with proxied(nodes, call) as faults:
-        faults += [intact, pending, altered(lambda job: job.update(state="cancelled"))]
-        equal(call.error("erase", user), ["Incomplete", "cancelled"])
-        faults += [intact, pending]
-        equal(call.error("erase", user, wait=0), ["OutcomeUnknown", "conflict"])
-        check(call("job_certificate", call.last["job_id"], wait=120))
+def test_an_erasure_in_an_unknown_state_fails(nodes, call):
+    with proxied(nodes, call, fault_for=lambda *_: altered(lambda erasure: erasure.update(state="archived"))):
+        equal(call.error("erase", f"unknown-{call.name}"), ["OutcomeUnknown", "conflict"])
+        job_id = call.last["job_id"]
+    check(call("job_certificate", job_id, wait=120))
 
 
 def test_a_case_closes_when_its_consumers_have_confirmed(nodes: Any, call: Any) -> None:
@@ -659,50 +655,18 @@ def test_a_case_closes_when_its_consumers_have_confirmed(nodes: Any, call: Any) 
         nonlocal salt
         equal(call.error("erase", user, own_prefix=own, salt=salt, wait=0)[0], "OutcomeUnknown")
         salt = call.last["salt"]
-        return f"have not confirmed: {user}" in call.last["problem"]["detail"]
+        return bool(call.last.get("erasure")) and f"consumer {user} has not" in call.last["problem"]["detail"]
 
     try:
         wait_until(waits_only_for_the_consumer, 120, "the nodes have purged", pause=0.3)
     finally:
         call("remove_consumer", user)
     erasure = call("erase", user, own_prefix=own, salt=salt)
-    equal(json.loads(erasure["certificate"])["own_channels"]["total"]["message_count"], 2)
-    check_certificate(nodes, call, erasure["certificate"], salt, "--from-uid", user, "--own-prefix", own[3:])
+    equal([erasure[name] for name in ("message_count", "newer_message_count", "repeated")], [3, 0, True])
+    for text in erasure["certificate"], call("job_certificate", erasure["job_id"]):
+        equal(json.loads(text)["own_channels"]["total"]["message_count"], 2)
+        check_certificate(nodes, call, text, salt, "--from-uid", user, "--own-prefix", own[3:])
     equal([one["channel"] for one in call("channels", f"12/own/{user}")], [f"12/own/{user}x/1"])
-
-
-def test_an_erasure_that_leaves_an_own_channel_fails(nodes, call):
-    """Someone writes there after the jobs have begun."""
-    user = f"left-{call.name}"
-    own, node = f"12/own/{user}/", nodes.node(1)
-    path = "/v1/channels/12/" + urllib.parse.quote(f"own/{user}/late", safe="")
-    call.fill(own + "1", 1, user)
-
-    def write_late(forward):
-        reply = forward()
-        node.insist("POST", path + "/messages", {"payload": "a", "from_uid": "agent", "client_msg_no": "1"})
-        return reply
-
-    def error_if_the_list_gets(fault):
-        with proxied(nodes, call, retry_for=0, fault_for=lambda _, target, __: "/v1/channels?" in target and fault):
-            error = call.error("erase", user, own_prefix=own, salt=erasure["salt"])
-            return error, call.last.get("salt")
-
-    with proxied(nodes, call) as faults:
-        faults.append(write_late)
-        equal(call.error("erase", user, own_prefix=own), ["Conflict", "incomplete"])
-        erasure = call.last["erasure"]
-    names = ["--from-uid", user, "--own-prefix", own[3:]]
-    check_certificate(nodes, call, erasure["certificate"], erasure["salt"], *names)
-
-    equal(error_if_the_list_gets(refusal(403, "forbidden"))[0], ["Conflict", "incomplete"], "without the role 'read'")
-    equal(error_if_the_list_gets(refusal(503, "no_leader")), (["OutcomeUnknown", "no_leader"], erasure["salt"]))
-    call("clear", own + "late")
-    equal(error_if_the_list_gets(None)[0], ["Conflict", "incomplete"], "only the name is left")
-    equal(error_if_the_list_gets(instead(403))[0], ["OutcomeUnknown", "http_error"], "a proxy hides that name")
-
-    call("erase", user, own_prefix=own)
-    equal(call("channels", own), [])
 
 
 def test_a_legal_hold(_nodes, call):

@@ -590,7 +590,8 @@ class AsyncClient:
         reason: str | None = None,
         operator: str | None = None,
         salt: str | None = None,
-        wait: float = 3600,
+        resume: bool = False,
+        wait: float | None = None,
     ) -> Erasure:
         """Removes the messages that `count` would count from every file of every node, and returns the certificate.
 
@@ -602,15 +603,16 @@ class AsyncClient:
         block: refuses later messages of the user.
         forget_channels: also removes the selected channels that are then empty, with their names.
         own_prefix: these channels are removed too, with their names.
-        salt: only that of an OutcomeUnknown, to continue its erasure. That spares the messages that came since.
+        salt: 32 random hex digits, new for each erasure. Store it first: after a crash, only it leads to the proof.
+        resume: `salt` was made for this request, so messages that came after its erasure began are no failure.
+        wait: seconds. By default an hour, or less if only consumers that have stopped are missing.
 
-        Raises OutcomeUnknown after `wait` seconds, and says there what is open; the erasure continues. Raises Held if a
-        legal hold keeps some messages, and Incomplete if a job is cancelled. Raises Conflict with the code "incomplete"
-        if an own channel is left; its `erasure` has the result.
+        Raises OutcomeUnknown when the wait ends, and says there what is open; the erasure continues. Raises Held if a
+        legal hold keeps some messages, and Incomplete after a cancel. For Conflict, see there.
         """
         body = selector_of(from_uid, channel, prefix, ..., ..., all) | own_members(own_prefix, force_prefix)
         body |= {"block": block, "forget_channels": forget_channels, "reason": reason, "operator": operator}
-        return await writes.erase(self._net, body, salt, seconds("wait", wait))
+        return await writes.erase(self._net, body, salt, resume, None if wait is None else seconds("wait", wait))
 
     async def start_delete(
         self,
@@ -648,7 +650,8 @@ class AsyncClient:
 
         Raises Held or Incomplete as `erase` does.
         """
-        return await writes.certificate(self._net, writes.job_path(job_id), seconds("wait", wait), job_id)
+        path = "/v1/erasures/" + segment("job_id", job_id)
+        return await writes.certificate(self._net, path, seconds("wait", wait), job_id)
 
     async def cancel_job(self, job_id: str) -> Job:
         """Stops a job. What it has deleted stays deleted."""

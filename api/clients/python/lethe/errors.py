@@ -41,7 +41,8 @@ class NotFound(LetheError):
 class Conflict(LetheError):
     """The channel or the message has changed, or a certificate is not ready (409, 412).
 
-    With the code "incomplete", `erase` has finished, but an own channel is left. `erasure` then has its result.
+    From `erase`, the code "incomplete" means that an own channel is left, and "outdated" that the salt is that of an
+    earlier erasure, so that nothing was done. `erasure` then has the certificate.
     """
 
     erasure: "Erasure | None" = None
@@ -71,7 +72,7 @@ class OutcomeUnknown(LetheError):
     - send, batch, send_many: repeat the call with `retry_key` as its `client_msg_no`.
     - clear, delete_before, delete_since, clamp: pass `problem["ranges"]` to delete_ranges. A repetition could select
       later messages.
-    - erase: if `job_id` is set, the erasure continues. To wait for it again, repeat the call with `salt`.
+    - erase: repeat the call with `salt` and `resume`. Save `erasure` if it is set: only consumers are missing then.
     - request: repeat the call only if the route is idempotent.
     - Otherwise, repeat the call.
     """
@@ -81,6 +82,7 @@ class OutcomeUnknown(LetheError):
         self.retry_key = retry_key
         self.job_id: str | None = None
         self.salt: str | None = None
+        self.erasure: Erasure | None = None
 
 
 class Incomplete(LetheError):

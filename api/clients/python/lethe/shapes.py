@@ -180,7 +180,12 @@ class StartedJob(TypedDict):
 
 class Erasure(StartedJob):
     certificate: str  # JSON; store it whole, as text or as a JSON value
-    own_channels_job_id: NotRequired[str]  # with own_prefix; `certificate` then covers both jobs
+    message_count: int
+    nothing_matched: bool  # no message at all, or none for one of the names
+    repeated: bool  # an earlier request with the given salt has begun the erasure
+    newer_message_count: NotRequired[int]  # came after it began, and remain. They may be those of a new account
+    newer_own_channel_count: NotRequired[int]  # likewise, with own_prefix
+    own_channels_job_id: NotRequired[str]  # with own_prefix: the `request_id` of their records in the delete log
 
 
 class Job(TypedDict):

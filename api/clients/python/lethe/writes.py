@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Writes that take more than one request, or whose reply must be checked before it counts as a success."""
 import contextlib
-import json
 import secrets
 import time
 from collections.abc import Iterable, Mapping
@@ -9,7 +8,6 @@ from collections.abc import Iterable, Mapping
 from .errors import (
     AlreadyDeleted,
     Conflict,
-    Denied,
     Held,
     Incomplete,
     Invalid,
@@ -24,12 +22,7 @@ from .payloads import Json, payload_members, to_json
 from .shapes import Deleted, Erasure, SeqRange, StartedJob
 from .transport import MAX_WAIT, MAYBE_APPLIED, SCAN_TIME, Attempts, Failed, Request, Transport, Write
 
-JOB_WAIT = 2  # seconds between two looks at the state of a job
 PAUSE = 0.2  # seconds before a node is asked again to wait
-OWN_CHANNEL_LEFT = (
-    "an own channel is still there, for example because someone wrote to it after the erasure began: "
-    "stop that writer, and erase again without a salt"
-)
 
 
 def new_key() -> str:
@@ -150,21 +143,17 @@ async def remove(net: Transport, path: str) -> None:
             raise
 
 
-async def begin_jobs(net: Transport, body: Members, salt: str) -> Json:
-    return await net.write(Request("POST", "/v1/messages:delete", given(body | {"salt": salt}), expect="id"))
-
-
-def job_of(begun: Json, salt: str) -> StartedJob:
-    job: StartedJob = {"job_id": begun["id"], "salt": salt}
-    if "unmatched_from_uids" in begun:
-        job["unmatched_from_uids"] = begun["unmatched_from_uids"]
-    return job
+def result_of(shape: type, reply: Json, **members: object) -> Json:
+    """Returns those members of the reply that `shape` has, and the given ones."""
+    return {name: reply[name] for name in shape.__annotations__ if name in reply} | {"job_id": reply["id"], **members}
 
 
 async def start_job(net: Transport, body: Members) -> StartedJob:
     """The salt is new for each call. With an old one, the server would return the old job and delete nothing."""
     salt = new_key()
-    return job_of(await begin_jobs(net, body, salt), salt)
+    begun = await net.write(Request("POST", "/v1/messages:delete", given(body | {"salt": salt}), expect="id"))
+    job: StartedJob = result_of(StartedJob, begun, salt=salt)
+    return job
 
 
 async def state(net: Transport, path: str, expect: str, wait_for: str | None, wait: float) -> Json:
@@ -184,21 +173,21 @@ async def certificate(net: Transport, path: str, wait: float, job_id: str | None
     """Raises Conflict if the certificate is not ready after `wait` seconds."""
     end = time.monotonic() + wait
     while True:
-        hold = min(end - time.monotonic(), JOB_WAIT if job_id else MAX_WAIT)
+        hold = min(end - time.monotonic(), MAX_WAIT)
         try:
-            request = Request("GET", path + "/certificate", expect="signature", wait=hold)
+            request = Request("GET", path + "/certificate", expect="format", wait=hold)
             return (await net.call(request, Attempts(net))).body.decode()
         except (Conflict, Held, Unavailable) as error:
             if job_id and not isinstance(error, Unavailable):
                 with contextlib.suppress(Unavailable):
-                    check_job(await net.read(Request("GET", path, expect="state")))
+                    check_job(await net.read(Request("GET", job_path(job_id), expect="state")))
             if isinstance(error, Held) or time.monotonic() >= end:
                 raise
         await net.waiter.wait(None, timeout=PAUSE)
 
 
 def check_job(job: Json) -> None:
-    """Raises an error if the job will never have a certificate."""
+    """Raises an error if a job or an erasure will never have a certificate."""
     if job["state"] == "held":
         count = job["held_message_count"]
         detail = f"a legal hold keeps {count} messages, and the others are deleted: erase again when it is lifted"
@@ -212,58 +201,42 @@ def job_path(job_id: str) -> str:
     return "/v1/jobs/" + segment("job_id", job_id)
 
 
-async def confirmed_certificate(net: Transport, job_id: str, end: float) -> str:
-    """Returns a certificate in which no consumer is pending. The node itself waits only for nodes and backups."""
-    while True:
-        text = await certificate(net, job_path(job_id), end - time.monotonic(), job_id)
-        consumers = json.loads(text).get("consumers", {"pending_count": 0})
-        if consumers and consumers["pending_count"] == 0:
-            return text
-
-        job = await state(net, job_path(job_id), "state", "confirmed", end - time.monotonic())
-        if not job.get("confirmed_everywhere"):
-            names = [one["name"] for one in job.get("consumers", []) if one["state"] != "confirmed"]
-            detail = "these consumers have not confirmed: " + (", ".join(names) or "some that this token does not see")
-            raise Conflict(problem_of("conflict", detail, 409))
-        await net.waiter.wait(None, timeout=PAUSE)
-
-
-async def has_own_channel(net: Transport, body: Members) -> bool:
-    """A token that may not list channels learns only of those that have messages."""
-    query = {"channel_type": body["own_channel_type"], "channel_prefix": body["own_prefix"], "limit": 1}
-    try:
-        return bool((await net.read(Request("GET", "/v1/channels", query=query, expect="channels")))["channels"])
-    except Denied as error:
-        if error.code == "http_error":  # a proxy says nothing about the token's roles
-            raise
-        dry_run = given(body | {"dry_run": True})
-        request = Request("POST", "/v1/messages:delete", dry_run, expect="own_channels", silence=SCAN_TIME)
-        return bool((await net.read(request))["own_channels"]["channel_count"])
-
-
-async def erase(net: Transport, body: Members, salt: str | None, wait: float) -> Erasure:
-    end = time.monotonic() + wait
+async def erase(net: Transport, body: Members, salt: str | None, resume: bool, wait: float | None) -> Erasure:
+    """Repeats one request until the server gives a verdict. The first one does not wait, so that the id is known."""
+    end = time.monotonic() + (3600 if wait is None else wait)
+    is_new = salt is None
     salt = new_key() if salt is None else salt
-    begun = await begin_jobs(net, body | {"erase": True}, salt)
+    body = given(body | {"salt": salt})
+    request = Request("POST", "/v1/erasures", body, {"resume": is_new or resume}, expect="state", silence=SCAN_TIME)
     try:
-        text = await confirmed_certificate(net, begun["id"], end)
-        erasure: Erasure = {"job_id": begun["id"], "salt": salt, "certificate": text}
-        if "unmatched_from_uids" in begun:
-            erasure["unmatched_from_uids"] = begun["unmatched_from_uids"]
-        if "own_prefix" in body:
-            erasure["own_channels_job_id"] = begun["own_channels_job_id"]
-            own = await confirmed_certificate(net, begun["own_channels_job_id"], end)
-            erasure["certificate"] = f'{{"format":"lethe-case-certificate-1","user":{text},"own_channels":{own}}}\n'
-        if "own_prefix" not in body or not await has_own_channel(net, body):
-            return erasure
-    except (Held, Incomplete):
+        reply = await net.write(request)
+    except OutcomeUnknown as error:
+        error.salt = salt
         raise
-    except LetheError as error:  # the detail of a Conflict says what is open
-        unknown = OutcomeUnknown(error.problem)
-        unknown.job_id = begun["id"]
-        unknown.salt = salt
-        raise unknown from None
 
-    conflict = Conflict(problem_of("incomplete", OWN_CHANNEL_LEFT, 409))
-    conflict.erasure = erasure
-    raise conflict
+    repeated, failure = reply["repeated"] and not is_new, None
+    erasure: Erasure | None = None
+    while True:
+        if "certificate" in reply and (reply["resume"] or reply["state"] != "open"):
+            erasure = result_of(Erasure, reply, salt=salt, repeated=repeated, certificate=to_json(reply["certificate"]))
+        if reply["state"] != "open" or time.monotonic() >= end or (wait is None and reply["stalled"]):
+            break
+        await net.waiter.wait(None, timeout=PAUSE)
+        request.query, request.wait = {"resume": reply["resume"]}, min(end - time.monotonic(), MAX_WAIT)
+        try:
+            reply, failure = await net.read(request), None
+        except LetheError as error:
+            failure = error.problem
+            if not isinstance(error, Unavailable):
+                break
+
+    if reply["state"] == "closed" and erasure:
+        return erasure
+    check_job(reply)
+    if reply["state"] in ("incomplete", "outdated"):
+        conflict = Conflict(problem_of(reply["state"], reply["summary"], 409))
+        conflict.erasure = erasure
+        raise conflict
+    unknown = OutcomeUnknown(failure or problem_of("conflict", reply["summary"], 409))
+    unknown.job_id, unknown.salt, unknown.erasure = reply["id"], salt, erasure
+    raise unknown

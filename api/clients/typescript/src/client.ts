@@ -388,7 +388,7 @@ export class Client {
   async certificate(deleteId: string, options: CertificateOptions = {}): Promise<string> {
     only(options, ["wait"]);
     const path = "/v1/deletes/" + segment("deleteId", deleteId);
-    return writes.certificate(this.net(), path, milliseconds("wait", options.wait ?? 0), options.signal);
+    return writes.certificate(this.net(), path, options);
   }
 
   /** Yields the delete log of a channel, of a prefix, or of the cluster. */
@@ -436,13 +436,12 @@ export class Client {
    * It takes no times, so that it never returns after it has spared some messages of a user. For a period, use
    * `startDelete` with `erase`.
    *
-   * Throws OutcomeUnknown after `wait`, and says there what is open; the erasure continues. Throws Held if a legal
-   * hold keeps some messages, and Incomplete if a job is cancelled. Throws Conflict with the code "incomplete" if an
-   * own channel is left; its `erasure` has the result.
+   * Throws OutcomeUnknown when the wait ends, and says there what is open; the erasure continues. Throws Held if a
+   * legal hold keeps some messages, and Incomplete after a cancel. For Conflict, see there.
    */
   async erase(users: Users, options: EraseOptions = {}): Promise<Erasure> {
-    only(options, [...PLACE, ...OWN, ...JOB, "salt", "wait"]);
-    return writes.erase(this.net(), users, options, milliseconds("wait", options.wait ?? 3_600_000));
+    only(options, [...PLACE, ...OWN, ...JOB, "salt", "resume", "wait"]);
+    return writes.erase(this.net(), users, options);
   }
 
   /** Starts a job that deletes the selected messages, and does not wait for it. */
@@ -466,8 +465,7 @@ export class Client {
   /** Returns the certificate of a job, as JSON. Throws Held or Incomplete as `erase` does. */
   async jobCertificate(jobId: string, options: CertificateOptions = {}): Promise<string> {
     only(options, ["wait"]);
-    const wait = milliseconds("wait", options.wait ?? 0);
-    return writes.certificate(this.net(), writes.jobPath(jobId), wait, options.signal);
+    return writes.certificate(this.net(), "/v1/erasures/" + segment("jobId", jobId), options, jobId);
   }
 
   /** Stops a job. What it has deleted stays deleted. */

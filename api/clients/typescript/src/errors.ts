@@ -40,7 +40,8 @@ export class NotFound extends LetheError {
 /**
  * The channel or the message has changed, or a certificate is not ready (409, 412).
  *
- * With the code "incomplete", `erase` has finished, but an own channel is left. `erasure` then has its result.
+ * From `erase`, the code "incomplete" means that an own channel is left, and "outdated" that the salt is that of an
+ * earlier erasure, so that nothing was done. `erasure` then has the certificate.
  */
 export class Conflict extends LetheError {
   override name = "Conflict";
@@ -75,7 +76,7 @@ export class Unavailable extends LetheError {
  *
  * - send, batch, sendMany: repeat the call with `retryKey` as its `clientMsgNo`.
  * - clear, deleteBefore, clamp: pass `problem.ranges` to deleteRanges. A repetition could select later messages.
- * - erase: if `jobId` is set, the erasure continues. To wait for it again, repeat the call with `salt`.
+ * - erase: repeat the call with `salt` and `resume`. Save `erasure` if it is set: only consumers are missing then.
  * - request: repeat the call only if the route is idempotent.
  * - Otherwise, repeat the call.
  */
@@ -83,6 +84,7 @@ export class OutcomeUnknown extends LetheError {
   override name = "OutcomeUnknown";
   jobId?: string;
   salt?: string;
+  erasure?: Erasure;
 
   constructor(problem: Problem, readonly retryKey?: string) {
     super(problem);

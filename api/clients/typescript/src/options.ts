@@ -242,9 +242,11 @@ export interface StartDeleteOptions extends JobOptions {
 }
 
 export interface EraseOptions extends Omit<JobOptions, "since" | "before">, OwnChannels {
-  /** Only that of an OutcomeUnknown, to continue its erasure. That spares the messages that came since. */
+  /** 32 random hex digits, new for each erasure. Store it first: after a crash, only it leads to the proof. */
   salt?: string;
-  /** The call throws OutcomeUnknown after this time, and the erasure continues. Default: 3,600,000. */
+  /** `salt` was made for this request, so messages that came after its erasure began are no failure. */
+  resume?: boolean;
+  /** By default an hour, or less if only consumers that have stopped are missing. */
   wait?: number;
 }
 

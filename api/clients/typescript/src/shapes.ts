@@ -161,7 +161,15 @@ export interface StartedJob {
 export interface Erasure extends StartedJob {
   /** JSON. Store it whole, as text or as a JSON value. */
   certificate: string;
-  /** With `ownPrefix`. The certificate then covers both jobs. */
+  message_count: number;
+  /** No message at all, or none for one of the names. */
+  nothing_matched: boolean;
+  /** An earlier request with the given salt has begun the erasure. */
+  repeated: boolean;
+  /** These came after it began, and remain. They may be those of a new account. */
+  newer_message_count?: number;
+  newer_own_channel_count?: number;
+  /** With `ownPrefix`: the `request_id` of their records in the delete log. */
   own_channels_job_id?: string;
 }
 

@@ -3,7 +3,6 @@
 import {
   AlreadyDeleted,
   Conflict,
-  Denied,
   Held,
   Incomplete,
   Invalid,
@@ -16,6 +15,7 @@ import {
 import type {
   AddressedMessage,
   BatchOptions,
+  CertificateOptions,
   DeleteOptions,
   EraseOptions,
   JobOptions,
@@ -34,7 +34,7 @@ import {
   timestampOf,
 } from "./parameters.js";
 import { type Json, payloadMembers, toJson } from "./payloads.js";
-import type { Deleted, Erasure, Job, Sent, SeqRange, StartedJob } from "./shapes.js";
+import type { Deleted, Erasure, Problem, Sent, SeqRange, StartedJob } from "./shapes.js";
 import {
   Attempts,
   type Call,
@@ -47,11 +47,13 @@ import {
 } from "./transport.js";
 import { now, sleep } from "./waiting.js";
 
-const OWN_CHANNEL_LEFT =
-  "an own channel is still there, for example because someone wrote to it after the erasure began: " +
-  "stop that writer, and erase again without a salt";
-/** The time between two looks at the state of a job. */
-const JOB_WAIT = 2000;
+const OF_AN_ERASURE = [
+  "message_count",
+  "nothing_matched",
+  "newer_message_count",
+  "newer_own_channel_count",
+  "own_channels_job_id",
+];
 /** The pause before a node is asked again to wait. */
 const PAUSE = 200;
 
@@ -201,31 +203,31 @@ export async function remove(net: Transport, path: string, signal?: AbortSignal)
   }
 }
 
+function jobBody(users: Users, options: JobOptions): Members {
+  const { block, forgetChannels, reason, operator } = options;
+  return { ...selectorMembers(users, options), block, forget_channels: forgetChannels, reason, operator };
+}
+
+/** Returns the id and the salt, and those of the named members that the reply has. */
+function resultOf(reply: Json, salt: string, names: string[] = []): Json {
+  const members = ["unmatched_from_uids", ...names].filter((name) => name in reply).map((name) => [name, reply[name]]);
+  return { job_id: reply.id, salt, ...Object.fromEntries(members) };
+}
+
 /**
- * The salt is new for each erasure. With an old one, the server would return the old job and delete nothing.
+ * The salt is new for each call. With an old one, the server would return the old job and delete nothing.
  * Without `crypto`, the server chooses the salt, and a retry starts a second job for the same messages.
  */
-async function beginJobs(net: Transport, users: Users, options: EraseOptions, erase?: boolean): Promise<Json> {
-  const { block, forgetChannels, reason, operator, signal } = options;
-  const salt = options.salt ?? newSecret();
-  const selector = selectorMembers(users, options);
-  const body = { ...selector, erase, block, forget_channels: forgetChannels, reason, operator, salt };
-  const begun = await net.write({ method: "POST", path: "/v1/messages:delete", body, expect: "id", signal });
-  return { ...begun, salt: salt ?? begun.salt };
-}
-
-function jobOf(begun: Json): StartedJob {
-  const { id, salt, unmatched_from_uids } = begun;
-  return unmatched_from_uids === undefined ? { job_id: id, salt } : { job_id: id, salt, unmatched_from_uids };
-}
-
 export async function startJob(
   net: Transport,
   users: Users,
   options: JobOptions,
   erase?: boolean,
 ): Promise<StartedJob> {
-  return jobOf(await beginJobs(net, users, options, erase));
+  const body = { ...jobBody(users, options), erase, salt: newSecret() };
+  const { signal } = options;
+  const begun = await net.write({ method: "POST", path: "/v1/messages:delete", body, expect: "id", signal });
+  return resultOf(begun, begun.salt);
 }
 
 /** Reads a delete or a job, until it has reached the state `waitFor` or the time `wait` has passed. */
@@ -251,15 +253,8 @@ export function jobPath(jobId: string): string {
   return "/v1/jobs/" + segment("jobId", jobId);
 }
 
-/** Throws an error if the job will never have a certificate. */
-async function checkJob(net: Transport, path: string, signal?: AbortSignal): Promise<void> {
-  let job: Job;
-  try {
-    job = await net.read({ method: "GET", path, expect: "state", signal });
-  } catch (error) {
-    if (error instanceof Unavailable) return;
-    throw error;
-  }
+/** Throws an error if a job or an erasure will never have a certificate. */
+function checkJob(job: Json): void {
   if (job.state === "held") {
     const count = job.held_message_count;
     const detail = `a legal hold keeps ${count} messages, and the others are deleted: erase again when it is lifted`;
@@ -271,17 +266,25 @@ async function checkJob(net: Transport, path: string, signal?: AbortSignal): Pro
   }
 }
 
-/** path: of a delete or a job. Throws Conflict if the certificate is not ready after the time `wait`. */
-export async function certificate(net: Transport, path: string, wait: number, signal?: AbortSignal): Promise<string> {
-  const isJob = path.startsWith("/v1/jobs/");
-  const end = now() + wait;
+/** Throws Conflict if the certificate is not ready after the time `wait`. */
+export async function certificate(
+  net: Transport,
+  path: string,
+  { wait, signal }: CertificateOptions,
+  jobId?: string,
+): Promise<string> {
+  const end = now() + milliseconds("wait", wait ?? 0);
   while (true) {
-    const hold = Math.min(end - now(), isJob ? JOB_WAIT : MAX_WAIT);
-    const call: Call = { method: "GET", path: path + "/certificate", wait: hold, expect: "signature", signal };
+    const hold = Math.min(end - now(), MAX_WAIT);
+    const call: Call = { method: "GET", path: path + "/certificate", wait: hold, expect: "format", signal };
     try {
       return (await net.call(call)).text;
     } catch (error) {
-      if (isJob && (error instanceof Conflict || error instanceof Held)) await checkJob(net, path, signal);
+      if (jobId && (error instanceof Conflict || error instanceof Held)) {
+        await state(net, jobPath(jobId), "state", { signal }).then(checkJob, (failure) => {
+          if (!(failure instanceof Unavailable)) throw failure;
+        });
+      }
       const mayComeLater = error instanceof Conflict || error instanceof Unavailable;
       if (!mayComeLater || now() >= end) throw error;
     }
@@ -289,58 +292,42 @@ export async function certificate(net: Transport, path: string, wait: number, si
   }
 }
 
-/** Returns a certificate in which no consumer is pending. The node itself waits only for nodes and backups. */
-async function confirmedCertificate(net: Transport, jobId: string, end: number, signal?: AbortSignal): Promise<string> {
+/** Repeats one request until the server gives a verdict. The first one does not wait, so that the id is known. */
+export async function erase(net: Transport, users: Users, options: EraseOptions): Promise<Erasure> {
+  const { wait, signal } = options;
+  const end = now() + milliseconds("wait", wait ?? 3_600_000);
+  const isNew = options.salt == null;
+  const salt = options.salt ?? newSecret() ?? (await startJob(net, users, options, true)).salt;
+  const body = { ...jobBody(users, options), salt };
+  const call: Call = { method: "POST", path: "/v1/erasures", body, expect: "state", silence: SCAN_TIME, signal };
+  let reply = await net.write({ ...call, query: { resume: isNew || options.resume } }).catch((error) => {
+    throw error instanceof OutcomeUnknown ? Object.assign(error, { salt }) : error;
+  });
+
+  const repeated = reply.repeated && !isNew;
+  let erasure: Erasure | undefined;
+  let failure: Problem | undefined;
   while (true) {
-    const text = await certificate(net, jobPath(jobId), end - now(), signal);
-    const { consumers } = JSON.parse(text);
-    if (consumers === undefined || consumers?.pending_count === 0) return text;
-
-    const wait = Math.max(end - now(), 0);
-    const job = await state(net, jobPath(jobId), "state", { waitFor: "confirmed", wait, signal });
-    if (!job.confirmed_everywhere) {
-      const pending: Json[] = (job.consumers ?? []).filter((one: Json) => one.state !== "confirmed");
-      const names = pending.map((one) => one.name).join(", ") || "some that this token does not see";
-      throw new Conflict(problemOf("conflict", `these consumers have not confirmed: ${names}`, 409));
+    if (reply.certificate && (reply.resume || reply.state !== "open")) {
+      erasure = { ...resultOf(reply, salt, OF_AN_ERASURE), repeated, certificate: toJson(reply.certificate) };
     }
-    await sleep(PAUSE, signal);
+    if (reply.state !== "open" || now() >= end || (wait == null && reply.stalled)) break;
+    try {
+      await sleep(PAUSE, signal);
+      reply = await net.read({ ...call, query: { resume: reply.resume }, wait: Math.min(end - now(), MAX_WAIT) });
+      failure = undefined;
+    } catch (error) {
+      if (!(error instanceof LetheError) && !signal?.aborted) throw error;
+      failure = error instanceof LetheError ? error.problem : problemOf("aborted", "the call was aborted");
+      if (!(error instanceof Unavailable) || signal?.aborted) break;
+    }
   }
-}
 
-/** A token that may not list channels learns only of those that have messages. */
-async function hasOwnChannel(net: Transport, selector: Members, signal?: AbortSignal): Promise<boolean> {
-  const query = { channel_type: selector.own_channel_type, channel_prefix: selector.own_prefix, limit: 1 };
-  try {
-    const page = await net.read({ method: "GET", path: "/v1/channels", query, expect: "channels", signal });
-    return page.channels.length > 0;
-  } catch (error) {
-    // A proxy says nothing about the token's roles.
-    if (!(error instanceof Denied) || error.code === "http_error") throw error;
+  if (reply.state === "closed" && erasure) return erasure;
+  checkJob(reply);
+  if (reply.state === "incomplete" || reply.state === "outdated") {
+    throw Object.assign(new Conflict(problemOf(reply.state, reply.summary, 409)), { erasure });
   }
-  const body = { ...selector, dry_run: true };
-  const call: Call = { method: "POST", path: "/v1/messages:delete", body, expect: "own_channels", signal };
-  return (await net.read({ ...call, silence: SCAN_TIME })).own_channels.channel_count > 0;
-}
-
-export async function erase(net: Transport, users: Users, options: EraseOptions, wait: number): Promise<Erasure> {
-  const end = now() + wait;
-  const begun = await beginJobs(net, users, options, true);
-  const { id, salt, own_channels_job_id } = begun;
-  let erasure: Erasure;
-  try {
-    const text = await confirmedCertificate(net, id, end, options.signal);
-    if (!("ownPrefix" in options)) return { ...jobOf(begun), certificate: text };
-
-    const own = await confirmedCertificate(net, own_channels_job_id, end, options.signal);
-    const proof = `{"format":"lethe-case-certificate-1","user":${text},"own_channels":${own}}\n`;
-    erasure = { ...jobOf(begun), certificate: proof, own_channels_job_id };
-    if (!(await hasOwnChannel(net, selectorMembers(users, options), options.signal))) return erasure;
-  } catch (error) {
-    if (error instanceof Held || error instanceof Incomplete) throw error;
-    if (!(error instanceof LetheError) && !options.signal?.aborted) throw error;
-    // The detail of a Conflict says what is open.
-    const problem = error instanceof LetheError ? error.problem : problemOf("aborted", "the call was aborted");
-    throw Object.assign(new OutcomeUnknown(problem), { jobId: id, salt });
-  }
-  throw Object.assign(new Conflict(problemOf("incomplete", OWN_CHANNEL_LEFT, 409)), { erasure });
+  const unknown = new OutcomeUnknown(failure ?? problemOf("conflict", reply.summary, 409));
+  throw Object.assign(unknown, { jobId: reply.id, salt, erasure });
 }

@@ -125,7 +125,7 @@ func replyOf(err error, result any) object {
 		}
 	}
 	var erasure any
-	if problem.Code == "incomplete" && kind == "Conflict" {
+	if members, ok := result.(object); ok && members["certificate"] != nil {
 		erasure = result
 	}
 	return object{

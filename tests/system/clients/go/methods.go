@@ -240,8 +240,11 @@ func (d *driver) dispatchDelete(ctx context.Context, c *call) (any, error) {
 		erasure, err := client.Erase(ctx, o.selector(first), &lethe.EraseOptions{
 			Reason: o.take("reason").text(), Operator: o.take("operator").text(),
 			Block: o.take("block").flag(), ForgetChannels: o.take("forget_channels").flag(),
-			Salt: o.take("salt").text(), Wait: o.take("wait").duration(),
+			Salt: o.take("salt").text(), Resume: o.take("resume").flag(), Wait: o.take("wait").duration(),
 		})
+		if erasure.Certificate == nil {
+			return nil, err
+		}
 		return with(erasure, object{"certificate": string(erasure.Certificate)}), err
 	case "start_delete":
 		return client.StartDelete(ctx, o.selector(first), &lethe.JobOptions{
