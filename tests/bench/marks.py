@@ -9,7 +9,7 @@ node then has more in its tables and, after a restart, in its own memory; and th
 `lethectl import`. The lines have 20,000 other senders, mixed in 2,000 channels. --against is the bin folder of the
 other build.
 
-With --own-prefixes, a single node erases that many users, each with an own prefix, of all lengths in turn. The figures
+With --own-prefixes, a node with four slots erases that many users, with own prefixes of all lengths. The figures
 are its CPU time for each line before and after that. The channels of the lines have six separators.
 """
 import argparse
@@ -76,7 +76,7 @@ def measure(folder, options, lines):
 
 
 def measure_import(folder, options, lines, erasures):
-    with Nodes(program=os.path.join(folder, "lethed"), count=1) as cluster:
+    with Nodes("--cluster-slot-count=4", program=os.path.join(folder, "lethed"), count=1) as cluster:
         node = cluster.node(1)
         for number in range(erasures):
             body = {"from_uid": f"gone-{number}", "own_prefix": "p" * (number % LONGEST_ID) + "/", "force_prefix": True}
