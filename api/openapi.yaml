@@ -3109,7 +3109,7 @@ paths:
       summary: Lists the alarms of all nodes.
       description: >-
         `nospace`, `slow_disk`, `degraded`, `stale_credentials`, `zone_at_risk`, `missing_nodes`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
-        `clock_jumped` confirms the new time for all nodes, or after a jump back for its own node, and expiry continues.
+        `clock_jumped` confirms the new time for all nodes, or after a jump back for its own node, and deletes of expired messages catch up at once.
         Clearing `degraded` makes the
         cluster trust the node again at once. `diverged`, `corrupt`, `other_cluster`, `cluster_replaced` and
         `node_replaced` remain until they are cleared, also after a restart.
@@ -6988,6 +6988,10 @@ components:
           deleted_count:
             type: integer
             format: int64
+          expired_count:
+            type: integer
+            format: int64
+            description: Those of `deleted_count` that have expired, but are not deleted yet. Only if there are any.
           damaged_count:
             type: integer
             format: int64
@@ -7349,6 +7353,10 @@ components:
           channel_count:
             type: integer
             format: int64
+          expired_count:
+            type: integer
+            format: int64
+            description: The messages that were left out because they have expired, but are not deleted yet. Only if there are any.
           unmatched_from_uids:
             $ref: '#/components/schemas/UnmatchedUsers'
     UnmatchedUsers:

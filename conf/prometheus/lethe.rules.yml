@@ -342,13 +342,22 @@ groups:
           description: "The node uses the time of the others."
           runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#letheclockwrong
       - alert: LetheWaitsForClocks
-        expr: lethe_alarms{kind=~"clock_unconfirmed|clock_jumped"} > 0
+        expr: lethe_alarms{kind="clock_unconfirmed"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Nothing expires on {{ $labels.instance }}: {{ $labels.kind }}"
+          summary: "{{ $labels.instance }} finds no majority of clocks, and deletes nothing by age"
           description: "'lethectl alarm list' says why, and what to do."
           runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethewaitsforclocks
+      - alert: LetheDeletesLag
+        # It must fire early in the hour in which wrong clocks do little harm.
+        expr: lethe_alarms{kind="clock_jumped"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The time has jumped on {{ $labels.instance }}, so expired messages are deleted late"
+          description: "Check the clocks. If they are right, this ends by itself."
+          runbook_url: file:///usr/share/doc/lethe/docs/reference/alerts.md#lethedeleteslag
       - alert: LetheStaleCredentials
         expr: lethe_alarms{kind="stale_credentials"} > 0
         for: 2m

@@ -31,7 +31,11 @@ struct message_body {
     uint32_t expire_s;  /* time to live, counted from the message's timestamp; 0: none */
     uint32_t edits;     /* number of edits; the message's version is edits + 1 */
     uint64_t edited_ms; /* time of the last edit; 0: none */
+    /* Level 3. The earliest time at which it can have been sent, if that is at least MESSAGE_AHEAD_MS before its
+     * timestamp; otherwise 0. If the timestamp turns out to be in the future, its age counts from here. */
+    uint64_t sent_ms;
 };
+enum { MESSAGE_AHEAD_MS = 60000 };
 
 /* Where a message stands among the messages of its channel in the input of an import. A channel stores the highest
  * import position that it has imported, so that a repeated import skips the messages up to there
@@ -72,6 +76,7 @@ static inline struct fields message_fields(const struct message_body *body)
         {"expire", FIELD_NUMBER, FIELD_AT(message_body, expire_s), UINT32_MAX},
         {"edits", FIELD_NUMBER, FIELD_AT(message_body, edits), MESSAGE_VERSION_MAX - 1},
         {"edited_at", FIELD_NUMBER, FIELD_AT(message_body, edited_ms), INT64_MAX},
+        {"sent_at", FIELD_NUMBER, FIELD_AT(message_body, sent_ms), INT64_MAX},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)body};
 }

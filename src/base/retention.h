@@ -42,6 +42,13 @@ static inline uint64_t retention_due_ms(uint64_t timestamp_ms, uint64_t age_ms)
     return due_ms + retention_grace_ms(age_ms) + 1;
 }
 
+/* The time by which a read hides the messages that have expired, but are not deleted yet. */
+struct hiding {
+    uint64_t now_ms; /* 0: nothing is hidden */
+    /* Deletes have not reached now_ms, or wait for the clocks. So now_ms may be wrong, and what it hides may return. */
+    bool deletes_lag;
+};
+
 /* A named rule that sets limits for all channels that match its filter. Strings are borrowed. */
 struct retention_rule {
     struct bytes name;

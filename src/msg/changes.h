@@ -16,6 +16,7 @@
 #include "base/channel.h"
 #include "base/err.h"
 #include "base/ranges.h"
+#include "base/retention.h"
 
 /* How much of a channel a reader knows. To start at a known point, set the first three fields and zero the others. */
 struct msg_position {
@@ -30,7 +31,21 @@ struct msg_position {
      * sent a version from there, or left out an edit because a later entry has replaced it. A replica that has not
      * applied this index could return an older version than the reader holds, or never send that edit. */
     uint64_t seen_index;
+    /* The first and the last seq that were left out because they had expired, although they may be shown again; start 0:
+     * none. If one of these seqs is shown when deletes no longer lag, the reader gets the messages from there on again. */
+    struct range hidden;
 };
+
+/* Widens *all so that it includes `seqs`. In both, the start 0 means none. */
+static inline void msg_note_hidden(struct range *all, struct range seqs)
+{
+    if (seqs.start != 0)
+        *all = all->start == 0 ? seqs : (struct range){MIN(all->start, seqs.start), MAX(all->end, seqs.end)};
+}
+
+/* Convert a position to and from the form in which it is encoded, which has no field `hidden`. */
+struct msg_position msg_position_pack(struct msg_position position);
+struct msg_position msg_position_unpack(struct msg_position position);
 
 /* Checks the bounds of the fields. Call it for each position that comes from a client or another node. */
 static inline bool msg_position_is_valid(const struct msg_position *position)
@@ -77,6 +92,7 @@ struct msg_changes_query {
      * can still be higher. If a later entry has edited or deleted a message that was edited up to this index, the
      * answer has the result of that entry. */
     uint64_t through_index;
+    struct hiding hiding; /* see struct msg_query */
 };
 
 struct msg_message;
@@ -103,7 +119,7 @@ struct msg_change {
     struct range gap; /* with newest: the seqs that were left out; start 0: none */
 
     uint64_t first_seq, last_seq; /* as in struct msg_page */
-    uint64_t unread;              /* number of messages above read_seq that are not deleted */
+    uint64_t unread;              /* number of messages above read_seq that are not deleted or hidden */
     bool unread_is_lower_bound;   /* there are more; `unread` is at least MSG_UNREAD_EXACT_MAX */
 
     /*

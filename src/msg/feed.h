@@ -38,6 +38,7 @@ struct feed_query {
     uint32_t max_items;
     uint64_t max_bytes; /* 1 to MSG_PAGE_MAX_BYTES; the last event may exceed it */
     bool may_scan; /* false: do not begin a scan (struct feed_scan). A cursor can store the scan of only one slot */
+    struct hiding hiding; /* see struct msg_query */
 };
 
 enum feed_event_kind {
@@ -67,6 +68,9 @@ struct feed_batch {
     bool more;
     bool needs_scan; /* the reader can only continue with a scan, and may_scan was false */
     uint64_t applied_index;
+    /* The lowest log index from which a message was left out because it had expired, although it may be shown again; 0:
+     * none */
+    uint64_t hidden_index;
 };
 
 /* Returns the reader's progress in a slot. The cursor must include that slot. */
@@ -74,5 +78,9 @@ struct feed_progress feed_cursor_get(const struct feed_cursor *cursor, uint32_t 
 /* Stores in the cursor the progress that msg_get_feed has returned. A cursor holds only one scan, so a scan in this
  * slot replaces that of any other slot. */
 void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_progress *progress);
+/* Keeps the encoded cursor before a batch's hidden_index, which may be 0, while the reader goes on. */
+void feed_cursor_note_hidden(struct feed_cursor *cursor, uint32_t slot, uint64_t hidden_index);
+/* Moves the reader back to the hidden messages that it has passed in a slot, if any. The slot must have no scan. */
+void feed_cursor_go_back(struct feed_cursor *cursor, uint32_t slot);
 
 #endif

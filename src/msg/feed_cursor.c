@@ -42,6 +42,11 @@ struct feed_cursor feed_cursor_new(uint64_t cluster, struct feed_filter filter, 
                                 .slots = arena_zero(arena, slot_count * sizeof(struct feed_slot))};
 }
 
+static uint64_t index_before_hidden(const struct feed_slot *slot)
+{
+    return slot->hidden_index == 0 ? slot->index : MIN(slot->index, slot->hidden_index - 1);
+}
+
 /* Encodes the cursor's log index for each slot. For example, the slots (100, excluded, excluded, 97) become three
  * varints that mean "+100", "skip 2" and "-3". */
 static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
@@ -56,11 +61,12 @@ static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
 
         if (excluded_count > 0)
             buf_put_varint(buf, excluded_count << 1);
-        if (slot->index >= previous_index)
-            buf_put_varint(buf, (slot->index - previous_index) << 2 | SLOT_INCLUDED);
+        uint64_t index = index_before_hidden(slot);
+        if (index >= previous_index)
+            buf_put_varint(buf, (index - previous_index) << 2 | SLOT_INCLUDED);
         else
-            buf_put_varint(buf, (previous_index - slot->index) << 2 | SLOT_INDEX_IS_LOWER | SLOT_INCLUDED);
-        previous_index = slot->index;
+            buf_put_varint(buf, (previous_index - index) << 2 | SLOT_INDEX_IS_LOWER | SLOT_INCLUDED);
+        previous_index = index;
         excluded_count = 0;
     }
 
@@ -113,6 +119,9 @@ void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor)
     struct codec codec = codec_writer(buf);
     struct feed_cursor copy = *cursor; /* the *_fields functions also decode, and so take no const pointer */
     size_t start = buf->len;
+    if (copy.scan.phase != FEED_NO_SCAN && copy.scan.slot < copy.slot_count &&
+        copy.slots[copy.scan.slot].hidden_index != 0)
+        copy.scan = (struct feed_scan){.phase = FEED_NO_SCAN}; /* it has passed hidden messages */
 
     buf_put_u8(buf, VERSION);
     buf_put_le64(buf, cursor->cluster);
@@ -178,9 +187,23 @@ struct feed_progress feed_cursor_get(const struct feed_cursor *cursor, uint32_t 
 
 void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_progress *progress)
 {
-    cursor->slots[slot] = (struct feed_slot){progress->index, .is_included = true};
+    cursor->slots[slot].index = progress->index;
+    cursor->slots[slot].is_included = true;
     /* Store this slot's scan if it is under way, or clear it if it has just finished. If neither, the stored scan
      * belongs to another slot, and stays. */
     if (progress->scan.phase != FEED_NO_SCAN || cursor->scan.slot == slot)
         cursor->scan = progress->scan;
+}
+
+void feed_cursor_note_hidden(struct feed_cursor *cursor, uint32_t slot, uint64_t hidden_index)
+{
+    uint64_t *noted = &cursor->slots[slot].hidden_index;
+    if (hidden_index != 0 && (*noted == 0 || hidden_index < *noted))
+        *noted = hidden_index;
+}
+
+void feed_cursor_go_back(struct feed_cursor *cursor, uint32_t slot)
+{
+    cursor->slots[slot].index = index_before_hidden(&cursor->slots[slot]);
+    cursor->slots[slot].hidden_index = 0;
 }

@@ -20,8 +20,9 @@ struct feed_filter {
 };
 
 struct feed_slot {
-    uint64_t index;   /* the reader has all changes up to this log index */
-    bool is_included; /* false: the feed does not read this slot */
+    uint64_t index;        /* the reader has all changes up to this log index */
+    bool is_included;      /* false: the feed does not read this slot */
+    uint64_t hidden_index; /* as in struct feed_batch. The encoded cursor stays before it */
 };
 
 enum feed_phase {

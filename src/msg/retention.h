@@ -23,7 +23,7 @@ enum {
     MSG_IMPORT_MS = 86400000
 };
 
-/* A channel, and the time of its next retention check. Times are in cluster time. */
+/* A channel, and the time of its next retention check. Times are expiry times. */
 struct msg_due {
     struct channel channel;
     uint64_t due_ms;      /* the channel needs no command before this time; may be MSG_NEVER */
@@ -43,7 +43,9 @@ void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg);
 
 struct msg_expired_query {
     uint32_t slot;
-    uint64_t now_ms;
+    uint64_t now_ms;                /* the expiry time */
+    bool spares_by_age;             /* that time is not confirmed: only the limits on number and size delete */
+    struct hiding hiding;           /* of reads. Those limits do not count hidden messages */
     const struct msg_due *channels; /* the channels to check; due_ms is not used */
     uint32_t count;
     bool scans;           /* also check the next few channels of the slot, starting after `after` */

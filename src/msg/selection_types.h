@@ -8,6 +8,7 @@
 #include "base/consumer.h"
 #include "base/delete_origin.h"
 #include "base/ranges.h"
+#include "base/retention.h"
 #include "base/selection.h"
 #include "base/delete_job.h"
 
@@ -36,6 +37,8 @@ struct msg_selection_query {
     uint64_t searched_index;    /* for MSG_SELECTED_LEFTOVERS: only empty channels that no later entry has changed */
     struct channel next;        /* `next` of the previous answer, with next_seq; no id: from the beginning */
     uint64_t next_seq;
+    bool hides_expired;   /* level 3: for a read. A delete, and whatever plans or checks one, must find all messages */
+    struct hiding hiding; /* see struct msg_query */
 };
 
 struct msg_selected_channel {
@@ -53,9 +56,10 @@ struct msg_selected {
     bool is_blocked; /* set only for MSG_SELECTED_COUNTS of a single user: new messages of that user are refused */
     /* set only for MSG_SELECTED_COUNTS with forget_channels: the selected empty channels that a legal hold keeps */
     uint64_t held_empty_channels;
-    bool has_damage;     /* skips_damaged has left out rows */
-    bool more;           /* can be set even if this answer has no channels */
-    struct channel next; /* with `more`: where to continue; can be the last of `channels` */
+    uint64_t hidden_count; /* selected messages that hides_expired has left out */
+    bool has_damage;       /* skips_damaged has left out rows */
+    bool more;             /* can be set even if this answer has no channels */
+    struct channel next;   /* with `more`: where to continue; can be the last of `channels` */
     uint64_t next_seq;
     uint64_t applied_index;
 };

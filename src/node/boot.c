@@ -298,18 +298,6 @@ static enum err read_quarantine_mark(struct node *node, slot_id slot, struct loa
     return OK;
 }
 
-/* Sets group->awaits_expiry_after_restore if the store has the mark that a restore from a backup leaves. */
-static enum err read_restore_mark(struct node *node, struct group *group, struct loaded_slot *loaded, struct why *why)
-{
-    struct bytes bytes;
-    enum err err = store_get_slot_value(node->store, /* snapshot */ NULL, group->slot, STORE_SLOT_RESTORED,
-                                        &loaded->read_buffer, &bytes);
-    group->awaits_expiry_after_restore = err == OK;
-    if (err != OK && err != ERR_NOT_FOUND)
-        return slot_error(group->slot, err, "cannot read the mark of a restore", /* index */ 0, why);
-    return OK;
-}
-
 /* Makes the replica start in amnesia (boot.suspect_log) if the store has flagged the slot as suspect. The store does so
  * when the log may have lost entries, for example in a power cut. Normally only a full install clears the flag. */
 static enum err handle_suspect_flag(struct node *node, slot_id slot, struct loaded_slot *loaded,
@@ -474,8 +462,6 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
         err = load_configs(node, group, &loaded, batch, why);
     if (err == OK)
         err = handle_suspect_flag(node, group->slot, &loaded, batch, why);
-    if (err == OK)
-        err = read_restore_mark(node, group, &loaded, why);
     if (err == OK)
         err = find_term_starts(node, group->slot, &loaded, why);
 

@@ -519,12 +519,15 @@ const struct certificate_key *node_key(const struct node *node);
 /* Returns the cluster time in milliseconds since 1970. node, msg and http use only this time, not the wall clock.
  * Thread: any */
 uint64_t node_time_ms(const struct node *node);
-/* Returns the cluster time without a jump ahead that no operator has accepted. A restore trusts the dates of its sources,
- * so they have this time. Thread: any */
+/* Returns a time that has surely come: the cluster time, or after a jump ahead the floor (time/expiry_time.c). A restore
+ * continues from the dates of its sources, so they have this time. Thread: any */
 uint64_t node_trusted_ms(const struct node *node);
-/* Returns the cluster time minus age_ms, as the cutoff for everything that expires. Returns 0 if nothing may expire
- * now, because no majority confirms the time or because the time has jumped. Thread: any */
+/* Returns the expiry time minus age_ms, as the cutoff for everything that is deleted by age. Returns 0 if no majority
+ * confirms the time. Thread: any */
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms);
+/* Returns the time by which reads hide expired messages: the cluster time or, while no majority confirms that, the
+ * latest time that it may be. Thread: any */
+struct hiding node_hiding(const struct node *node);
 uint32_t node_feature_level(const struct node *node); /* the level of this build */
 /* Whether this node knows that the cluster uses this feature level (wire/level.h), or a higher one. Thread: any */
 bool node_level_is_reached(const struct node *node, uint32_t level);

@@ -173,12 +173,9 @@ static void copy_voters_and_learners(const struct group *group, const struct raf
     memcpy(view->learners, status->config.learners, sizeof(view->learners));
 }
 
-/* Returns whether the replica is still applying the log that it had at startup, or expiring messages after a
- * restore. */
+/* Returns whether the replica is still applying the log that it had at startup. */
 static bool is_replaying(const struct group *group)
 {
-    if (group->awaits_expiry_after_restore)
-        return node_history(group->node) != 0; /* until its cluster begins, the node has a better reason to give */
     if (group->applied >= group->last_at_start || replica_is_halted(group))
         return false;
 

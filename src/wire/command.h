@@ -56,7 +56,8 @@ enum command_flag {
     /* APPEND, level 2: a part with the condition of an If-Match is refused while a running job selects such messages */
     COMMAND_YIELDS = 256,
     /* MARKS, level 3: the times are those of this cluster's messages, and stay even if slot 0's clock is behind them */
-    COMMAND_EXTENDS = 512
+    COMMAND_EXTENDS = 512,
+    COMMAND_DATED = 1024 /* APPEND, level 3: it has `sent_ms` */
 };
 
 /* The consumers that one limited token may have. A consumer outlasts its token, so one token must not use up
@@ -136,6 +137,7 @@ struct command_append {
     const struct command_part *parts; /* all of one slot, 1 to ENTRY_MESSAGES_MAX messages in total */
     uint32_t parts_count;
     uint64_t marks_index; /* with COMMAND_MARKED: the log index of slot 0 at which the marks were read */
+    uint64_t sent_ms;     /* with COMMAND_DATED: a time that had surely come when the messages were sent */
 };
 
 /* The state of a channel when retention planned a delete. The delete applies only if that state still holds. */

@@ -157,10 +157,12 @@ void frame_put_clock(struct buf *body, const struct frame_clock *clock)
     buf_put_le64(body, clock->asked_ms);
     buf_put_le64(body, clock->answered_ms);
     buf_put_le64(body, clock->wall_ms);
-    buf_put_le64(body, clock->trusted_ms);
+    buf_put_le64(body, clock->expiry_ms);
     buf_put_le64(body, clock->last_backup_ms);
     buf_put_le64(body, clock->last_full_backup_ms);
     put_health(body, &clock->health);
+    if (clock->floor_ms != 0)
+        buf_put_le64(body, clock->floor_ms);
 }
 
 enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why)
@@ -169,11 +171,13 @@ enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct w
     ret->asked_ms = reader_le64(&reader);
     ret->answered_ms = reader_le64(&reader);
     ret->wall_ms = reader_le64(&reader);
-    ret->trusted_ms = reader_le64(&reader);
+    ret->expiry_ms = reader_le64(&reader);
     ret->last_backup_ms = reader_le64(&reader);
     ret->last_full_backup_ms = reader_le64(&reader);
 
-    if (!read_health(&reader, &ret->health) || !reader_is_done(&reader))
+    bool is_valid = read_health(&reader, &ret->health), has_floor = reader_left(&reader) > 0;
+    ret->floor_ms = has_floor ? reader_le64(&reader) : 0;
+    if (!is_valid || !reader_is_done(&reader) || has_floor != (ret->floor_ms != 0))
         return why_set(why, ERR_BAD_FORMAT, "a clock of %zu bytes is malformed", body.len);
     return OK;
 }

@@ -83,9 +83,8 @@ struct frame_clock {
     uint64_t asked_ms;    /* if not 0, the sender wants a reply that echoes this value */
     uint64_t answered_ms; /* asked_ms of the request that this frame answers; 0: not a reply */
     uint64_t wall_ms;     /* the sender's wall clock */
-    /* The sender's trusted time: the latest cluster time at which, as far as the sender knows, a node was allowed to
-     * expire data; 0: none. See node/time/cluster_time.c. */
-    uint64_t trusted_ms;
+    /* The sender's expiry time and, from level 3 on, its floor; 0: none. See node/time/expiry_time.c. */
+    uint64_t expiry_ms, floor_ms;
     /* When the last backup of any kind ended, and the last full one; 0: the sender knows of none. See
      * node/time/last_backup.c. */
     uint64_t last_backup_ms, last_full_backup_ms;

@@ -84,7 +84,9 @@ def answers_as_recorded(node, records):
 
 
 def has_no_alarm(node):
-    equal([one for one in node.ask("GET", "/v1/alarms").json["alarms"] if one["kind"] not in SLOW_ALARMS], [])
+    """The nodes start a day after their sample was made, so their deletes lag."""
+    expected = (*SLOW_ALARMS, "clock_jumped")
+    equal([one for one in node.ask("GET", "/v1/alarms").json["alarms"] if one["kind"] not in expected], [])
     return True
 
 

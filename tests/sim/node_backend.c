@@ -609,6 +609,8 @@ static const struct {
     {"skew", do_skew},
     {"wall", do_wall},
     {"trust", verb_trust},
+    {"elapse", verb_elapse},
+    {"freeze", verb_freeze},
     {"settle", do_settle},
     {"campaign", do_campaign},
     {"elect", do_elect},

@@ -564,9 +564,10 @@ static void check_rows(struct machine *machine, slot_id slot)
         if (err != OK)
             world_fail(world, "I14: node %llu: %s", LLU(machine->id), why.text);
         else
-            witness_page(world->sim->witness, machine->id, slot, query.channel, &page);
+            witness_page(world->sim->witness, machine->id, slot, query.channel, &page, /* hiding_ms */ 0);
         arena_done(&arena);
     }
+    check_hidden(machine, slot, check.applied_index);
     check_delete_log(machine, slot, check.applied_index);
     check_senders(machine, slot);
     witness_check_forgotten(world->sim->witness, machine->store, slot, check.applied_index);
@@ -607,6 +608,13 @@ static void watch_clocks(struct world *world)
     world->sim->has_wrong_stamps |= is_lost || is_skewed;
     world->sim->has_skewed_stamps |= is_skewed;
     world->sim->has_wrong_ages |= is_lost;
+
+    /* The nodes take this long to follow a correction. */
+    enum { CORRECTION_MS = 25000 };
+    if (world->sim->are_clocks_wrong)
+        world->sim->wrong_ms += world_true_ms(world) - world->sim->watched_ms + (is_lost ? 0 : CORRECTION_MS);
+    world->sim->are_clocks_wrong = is_lost;
+    world->sim->watched_ms = world_true_ms(world);
 }
 
 void check_world(struct world *world)

@@ -171,6 +171,7 @@ static void op_show_page(struct op *op)
     struct why why = {0};
     arena_init(&arena);
     op->served_by = op->call.served_by;
+    world_note_hiding(world);
     enum err err = node_answer(machine->node, &op->call, 0, &arena, &answer, &why);
     if (err == ERR_DISK_FAILED && machine->disk->reads_fail) {
         op->err = err; /* the client gets this error, and the node must stop */
@@ -186,7 +187,7 @@ static void op_show_page(struct op *op)
         readers_answered(world->sim->readers, op, &answer.changes);
     } else {
         const struct msg_page *page = &answer.page;
-        witness_page(world->sim->witness, op->served_by, op->slot, op_channel(op), page);
+        witness_page(world->sim->witness, op->served_by, op->slot, op_channel(op), page, world->sim->hiding_ms);
         if (page->applied_index < op->floor)
             op_fail(op, "I34: a linearizable read shows an old state");
         if (page->applied_index < op->call.read.min_index)
@@ -374,6 +375,10 @@ static enum step op_send(struct op *op, struct machine *machine, const struct wo
                                 .originals = op_originals(op, messages, originals),
                                 .messages_count = op->count};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
+    if (machine_is_live(machine) && node_level_is_reached(machine->node, WIRE_LEVEL_3)) {
+        command.flags = COMMAND_DATED;
+        command.append.sent_ms = node_trusted_ms(machine->node);
+    }
     if (op_meets_mark(op, machine, &command)) {
         op->is_done = true;
         op->err = ERR_ERASED;

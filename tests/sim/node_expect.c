@@ -81,7 +81,7 @@ static enum step expect_last(struct world *world, struct machine *machine, const
     struct arena arena;
     uint64_t want;
     arena_init(&arena);
-    enum err err = msg_get_channel(machine->msg, channel, &arena, &got, NULL);
+    enum err err = msg_get_channel(machine->msg, channel, (struct hiding){0}, &arena, &got, NULL);
     arena_done(&arena);
     if (err != OK || !word_to_number(words->word[4], &want))
         return STEP_UNKNOWN;

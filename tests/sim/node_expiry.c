@@ -57,7 +57,7 @@ void witness_apply_rules(struct witness *witness, slot_id slot, uint64_t index, 
     buf_done(&encoded);
 }
 
-static uint64_t lowest(uint64_t limit, uint64_t other)
+uint64_t witness_lowest(uint64_t limit, uint64_t other)
 {
     return limit == 0 || other == 0 ? limit + other : MIN(limit, other);
 }
@@ -70,11 +70,16 @@ struct command_limits witness_limits(const struct witness_slot *slot, const stru
         struct selection filter = retention_filter(rule);
         if (!selection_has_channel(&filter, channel->name) || channel->overrides)
             continue;
-        ret.max_age_ms = lowest(ret.max_age_ms, rule->limits.max_age_ms);
-        ret.max_messages = lowest(ret.max_messages, rule->limits.max_messages);
-        ret.max_idle_ms = lowest(ret.max_idle_ms, rule->limits.max_idle_ms);
+        ret.max_age_ms = witness_lowest(ret.max_age_ms, rule->limits.max_age_ms);
+        ret.max_messages = witness_lowest(ret.max_messages, rule->limits.max_messages);
+        ret.max_idle_ms = witness_lowest(ret.max_idle_ms, rule->limits.max_idle_ms);
     }
     return ret;
+}
+
+static bool is_ttl_over(const struct witness_message *message, uint64_t now_ms)
+{
+    return message->ttl_ms != 0 && message->timestamp_ms + message->ttl_ms < now_ms;
 }
 
 static uint64_t count_from(const struct witness_channel *channel, uint64_t seq)
@@ -133,6 +138,15 @@ static bool is_overdue(struct world *world, slot_id slot, uint64_t timestamp_ms,
     return age_ms != 0 && (leader == 0 || timestamp_ms + waited_ms < node_ago_ms(world_node(world, leader), age_ms));
 }
 
+static uint64_t count_unexpired(struct world *world, const struct witness_channel *channel)
+{
+    uint64_t count = 0;
+    for (uint64_t seq = 1; seq <= channel->last_seq; seq++)
+        count += channel->messages[seq - 1].delete_index == 0 &&
+                 !is_ttl_over(&channel->messages[seq - 1], world_true_ms(world) + CLOCK_ERROR_MS);
+    return count;
+}
+
 /* Returns the limit that the channel exceeds; NULL: none. */
 static const char *late_by(struct world *world, slot_id slot, const struct witness_channel *channel, uint64_t waited_ms)
 {
@@ -151,7 +165,7 @@ static const char *late_by(struct world *world, slot_id slot, const struct witne
     if (count > 0 && is_overdue(world, slot, since_ms, limits.max_idle_ms, waited_ms) &&
         is_overdue(world, slot, channel->created_ms, MIN(limits.max_idle_ms, MSG_IMPORT_MS), waited_ms))
         return "max_idle";
-    return max != 0 && count > max + max / SLACK ? "max_messages" : NULL;
+    return max != 0 && count_unexpired(world, channel) > max + max / SLACK ? "max_messages" : NULL;
 }
 
 enum step wait_expired(struct world *world)

@@ -57,6 +57,7 @@ struct readers {
     struct copy copies[READERS][CHANNELS];
     struct asked asked[READERS][WORLD_SLOTS_MAX];
     struct worker workers[WORLD_SLOTS_MAX];
+    bool is_settled; /* the last syncs run, and no node's deletes lag */
 };
 
 /* An entry that was never committed can have the message id of another one, so the payload counts too. */
@@ -168,6 +169,15 @@ static struct messages visible(const struct readers *readers, struct channel nam
     return ret;
 }
 
+/* Whether a reader may lack a message because it was hidden. In the end that is so only if it was about to be deleted. */
+static bool may_be_hidden(const struct readers *readers, struct channel name, uint64_t seq)
+{
+    struct sim *sim = readers->world->sim;
+    const struct witness_channel *channel =
+        witness_channel(sim->witness, channel_slot(name, readers->world->slots), name);
+    return witness_may_have_expired(channel, seq, readers->is_settled ? sim->settled_ms : sim->hiding_ms);
+}
+
 /* ---- one answer -------------------------------------------------------------------------------------- */
 
 struct answered {
@@ -190,9 +200,17 @@ static void check_counts(const struct answered *it)
 {
     const struct msg_change *change = it->change;
     struct messages all = visible(it->readers, it->copy->reader.channel, it->applied_index, it->applied_index);
-    if (change->unread != messages_above(&all, it->copy->reader.read_seq))
+    uint64_t read_seq = it->copy->reader.read_seq, unread = messages_above(&all, read_seq), hidden = 0,
+             hidden_unread = 0;
+    for (uint32_t i = 0; i < all.count; i++) {
+        bool is_hidden = may_be_hidden(it->readers, it->copy->reader.channel, all.items[i].seq);
+        hidden += is_hidden && all.items[i].seq > change->gap.end;
+        hidden_unread += is_hidden && all.items[i].seq > read_seq;
+    }
+    if (change->unread > unread || change->unread + hidden_unread < unread)
         fail(it, "I63: a wrong unread count:", change->unread);
-    if (change->gap.start != 0 && messages_above(&all, change->gap.end) != it->query->limit)
+    uint64_t newest = messages_above(&all, change->gap.end);
+    if (change->gap.start != 0 && (newest < it->query->limit || newest > it->query->limit + hidden))
         fail(it, "I63: a gap does not leave the newest messages: it ends at seq", change->gap.end);
     for (uint32_t i = 0; i < change->messages_count + change->edited_count; i++) {
         struct held sent = held_of_message(i < change->messages_count ? &change->messages[i]
@@ -225,7 +243,7 @@ static void check_copy(const struct answered *it)
         const struct witness_message *known = witnessed(it->readers, name, needed.items[i]);
         bool was_deleted = known != NULL && known->delete_index != 0;
         if (messages_find(&copy->held, needed.items[i]) == NULL && !ranges_has(&copy->unwanted, needed.items[i].seq) &&
-            !was_deleted)
+            !was_deleted && !may_be_hidden(it->readers, name, needed.items[i].seq))
             fail(it, "I62: after a complete sync, a reader lacks seq", needed.items[i].seq);
     }
     free(allowed.items);
@@ -292,6 +310,7 @@ static void count_events(const struct answered *it)
 {
     struct tally *events = &it->readers->world->sim->events;
     tally_add(events, "READER_BEHIND", it->change->is_behind);
+    tally_add(events, "READER_PASSED_HIDDEN", it->change->next.hidden.start != 0);
     tally_add(events, "READER_GAP", it->change->gap.start != 0);
     tally_add(events, "READER_SCAN", it->change->next.scan_seq != 0);
     tally_add(events, "READER_EMPTIED", it->change->deleted_count > 0 && it->change->last_seq == 0);
@@ -318,7 +337,7 @@ static void take(const struct answered *it, uint64_t events)
     if (change->more)
         return;
     check_copy(it);
-    if (it->kind == FEED && change->next.index == it->through_index) {
+    if (it->kind == FEED && change->next.index == it->through_index && change->next.hidden.start == 0) {
         reader->position = (struct msg_position){change->next.history, .index = it->through_index};
         reader->is_by_index = true;
     }
@@ -426,6 +445,7 @@ static bool follow_feed(struct readers *readers, slot_id slot, struct node *node
 {
     struct worker *worker = &readers->workers[slot];
     const struct feed_filter filter = {.type = CHANNEL_TYPE};
+    world_note_hiding(readers->world);
     struct arena arena;
     arena_init(&arena);
     struct feed_cursor cursor =
@@ -448,6 +468,7 @@ static bool follow_feed(struct readers *readers, slot_id slot, struct node *node
         more = answer.feed.more;
         query.feed.progress = answer.feed.next;
         feed_cursor_set(&cursor, slot, &answer.feed.next);
+        feed_cursor_note_hidden(&cursor, slot, answer.feed.hidden_index);
         struct buf encoded = BUF_INIT;
         feed_cursor_encode(&encoded, &cursor);
         memcpy(worker->cursor, encoded.data, worker->cursor_len = encoded.len);
@@ -555,10 +576,13 @@ static bool has_synced(const struct readers *readers, enum reader_kind kind)
 
 void readers_finish(struct readers *readers)
 {
+    world_note_hiding(readers->world);
+    readers->is_settled = !world_deletes_lag(readers->world);
     for (slot_id slot = 0; slot < readers->world->slots; slot++)
         if (readers->workers[slot].cursor_len > 0 && !follow_feed(readers, slot, NULL, ROUNDS_MAX))
             world_fail(readers->world, "I62: the worker cannot catch up in slot %u", slot);
     for (int kind = 0; kind < WORKER; kind++)
         for (slot_id slot = 0; slot < readers->world->slots && has_synced(readers, (enum reader_kind)kind); slot++)
             sync_slot(readers, (enum reader_kind)kind, slot);
+    readers->is_settled = false;
 }

@@ -74,8 +74,7 @@ struct history {
     bool must_return, has_replaced; /* node_volumes.c: the cluster may need this lost disk; it has got its id */
     bool has_led_alone;             /* it has been the only voter of a slot */
     bool has_bad_block;             /* a block of a table went bad, and its slots are not healed yet */
-    bool has_trusted_time;          /* node_time.c: its brake has a time to compare with */
-    bool has_expired;               /* node_time.c: things could expire at some time since its start */
+    bool has_expiry_time;           /* node_time.c: it has one to continue from */
     unsigned turns_without_alarm;
     struct fill fill;
     struct damage *damage;  /* owned; NULL: nothing that can be undone */
@@ -97,14 +96,21 @@ struct sim {
     /* Too many wall clocks were wrong to know the time: for stamps, and for deletes by age.
      * Stay set. */
     bool has_wrong_stamps, has_wrong_ages;
-    uint64_t trusted_ms;           /* the latest time at which things could expire, or which the operator has trusted */
-    uint64_t trusted_us;           /* when it last rose */
-    bool has_skewed_stamps;        /* the boot clock of a member has had the wrong speed */
-    bool has_slowed_reads;         /* some node has had slow reads */
-    node_id audit_victim;          /* has lost a row, and no check has begun yet; 0: none */
-    uint64_t changed_us, wiped_us; /* time of the last change of members, and of the last lost
+    uint64_t wrong_ms;      /* for how long they were, in all */
+    uint64_t watched_ms;    /* the true time when that was last counted */
+    bool are_clocks_wrong;  /* they were then */
+    bool is_wrong_believed; /* an operator has confirmed a wrong time, or a node has begun with one */
+    uint64_t reach_ms;      /* the expiry time that a node could have at reach_us */
+    uint64_t reach_us;
+    uint64_t agreed_us; /* when the wall clocks last differed */
+    /* The latest time by which a read can have hidden messages, and the latest one while deletes did not lag */
+    uint64_t hiding_ms, settled_ms;
+    bool has_skewed_stamps;            /* the boot clock of a member has had the wrong speed */
+    bool has_slowed_reads;             /* some node has had slow reads */
+    node_id audit_victim;              /* has lost a row, and no check has begun yet; 0: none */
+    uint64_t changed_us, wiped_us;     /* time of the last change of members, and of the last lost
                                     * disk */
-    bool is_slot_cut[WORLD_SLOTS_MAX];                          /* its Raft packets are lost */
+    bool is_slot_cut[WORLD_SLOTS_MAX]; /* its Raft packets are lost */
     bool is_raft_cut[WORLD_NODES_MAX + 1][WORLD_NODES_MAX + 1]; /* the Raft packets between two nodes are lost */
     /* After `quiet days=`: deletes up to these indexes are past every deadline. Meanwhile: so is the periodic check. */
     raft_index old_to[WORLD_SLOTS_MAX];
@@ -233,11 +239,18 @@ void check_table(struct world *world);
 void check_time(struct machine *machine); /* after each turn */
 void check_time_restarted(struct machine *machine);
 enum step verb_trust(struct world *world, const struct words *words);
+enum step verb_elapse(struct world *world, const struct words *words);
+enum step verb_freeze(struct world *world, const struct words *words);
+void world_note_hiding(struct world *world);        /* raises hiding_ms and settled_ms */
+bool world_deletes_lag(struct world *world);        /* on any node */
+uint64_t world_early_ms(const struct world *world); /* how early wrong clocks may have deleted a message (I151) */
 /* Corrects all clocks, unless those of a majority of the members are right. in: the nodes that count; NULL: all */
 void world_heal_clocks(struct world *world, const bool *in);
 /* If lost members keep the clocks from having a majority, asks for the removal of one of them. */
 void world_remove_lost_clock(struct world *world);
 enum step wait_time(struct world *world);
+/* ---- node_hidden.c ---------------------------------------------------------------------------- */
+void check_hidden(struct machine *machine, slot_id slot, uint64_t applied); /* I150 */
 /* ---- node_checks.c: invariants ---------------------------------------------------------------- */
 void check_sent(struct machine *machine, const struct raft_packet *packet);
 void check_restarted(struct machine *machine); /* the node was just created */

@@ -36,6 +36,7 @@ struct witness_channel {
     uint64_t last_seq, capacity, last_timestamp_ms;
     struct command_limits limits; /* its own */
     bool overrides;               /* no rule applies to it */
+    uint64_t shortest_ms;         /* the lowest max_age or max_idle that it has ever had; 0: none */
     uint64_t created_ms;
     struct import_position import_position;
     uint64_t row_index;    /* of its creation, last delete or last limits; 0: it does not exist */
@@ -157,9 +158,10 @@ void witness_apply(struct witness *witness, node_id node, slot_id slot, const st
 void witness_digest(struct witness *witness, node_id node, slot_id slot, uint64_t index, struct hash128 digest);
 struct witness_channel *witness_channel(struct witness *witness, slot_id slot,
                                         struct channel name); /* NULL: never written to */
-/* Compares a page over the whole channel with the model at the page's applied index. */
-void witness_page(struct witness *witness, node_id node, slot_id slot, struct channel name,
-                  const struct msg_page *page);
+/* Compares a page over the whole channel with the model at the page's applied index. hiding_ms: it may
+ * hide what has expired by then. */
+void witness_page(struct witness *witness, node_id node, slot_id slot, struct channel name, const struct msg_page *page,
+                  uint64_t hiding_ms);
 /* node_users.c: the job with this id, or NULL. */
 bool witness_job_covers(const struct witness_job *job, struct channel channel, const struct witness_message *message);
 struct witness_job *witness_job(struct witness *witness, slot_id slot, struct bytes id);
@@ -194,7 +196,12 @@ bool witness_import_skips(const struct witness_channel *channel, uint64_t index,
                           const struct command_original *original);
 bool witness_refuses_original(const struct witness_channel *channel, const struct command_original *original,
                               uint64_t time_ms, struct msg_append_result *ret);
+/* node_hidden.c */
+void witness_note_limits(struct witness_slot *slot); /* after each entry */
+/* Whether the message has expired by its ttl, or by any limit that its channel has had. */
+bool witness_may_have_expired(const struct witness_channel *channel, uint64_t seq, uint64_t now_ms);
 /* node_expiry.c */
+uint64_t witness_lowest(uint64_t limit, uint64_t other); /* 0: no limit */
 struct command_limits witness_limits(const struct witness_slot *slot,
                                      const struct witness_channel *channel); /* in force */
 void witness_apply_rules(struct witness *witness, slot_id slot, uint64_t index, const struct command_rules *command);

@@ -857,6 +857,49 @@ static void draw_legal_hold(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
 }
 
+/* Minutes to years. */
+static uint64_t any_span_ms(struct rng *rng)
+{
+    static const uint64_t units_ms[] = {60000, 3600000, 3600000, 86400000, 365 * 86400000ull};
+    return rng_between(rng, 1, 8) * units_ms[rng_below(rng, ARRAY_LEN(units_ms))];
+}
+
+static void draw_lasting_sends(struct rng *rng, struct buf *line, const struct drawn *d)
+{
+    static const unsigned ttls[] = {20, 600, 7200, 90000, 90000, 40 * 86400};
+    for (int i = 0; i < 4; i++)
+        buf_printf(line, "send %u %c \"t\" count=2 ttl=%u\n", any_node(rng, d), any_channel(rng),
+                   ttls[rng_below(rng, ARRAY_LEN(ttls))]);
+    buf_append_string(line, "run 500\n");
+}
+
+/* All clocks are wrong for up to an hour, while nodes restart, and clients send and sync. */
+static void draw_wrong_hour(struct rng *rng, struct buf *line, const struct drawn *d)
+{
+    static const char *const readers[] = {"phone", "tail", "feed"};
+    const char *sign = one_in(rng, 3) ? "-" : "";
+    uint64_t error_ms = any_span_ms(rng);
+    draw_lasting_sends(rng, line, d);
+    for (unsigned id = 1; id <= d->nodes; id++)
+        buf_printf(line, "wall %u %s%llu\n", id, sign, LLU(error_ms));
+
+    for (uint64_t rounds = rng_between(rng, 1, 3); rounds > 0; rounds--) {
+        bool restarts = one_in(rng, 2);
+        for (unsigned id = 1; restarts && id <= d->founders; id++)
+            buf_printf(line, "crash %u lose=none\nrestart %u\n", id, id);
+        buf_append_string(line, "run 13000\n");
+        draw_lasting_sends(rng, line, d);
+        for (size_t i = 0; i < ARRAY_LEN(readers); i++)
+            buf_printf(line, "sync %u %c %s\n", any_node(rng, d), any_channel(rng), readers[i]);
+        buf_printf(line, "run 500\nelapse %llu\n", LLU(rng_below(rng, 1150000)));
+    }
+
+    if (one_in(rng, 6))
+        buf_printf(line, "trust %u\n", any_node(rng, d));
+    for (unsigned id = 1; id <= d->nodes; id++)
+        buf_printf(line, "wall %u right\n", id);
+}
+
 static void draw_clock(struct rng *rng, struct buf *line, void *state)
 {
     static const char *const rates[] = {"0.5", "0.8", "1", "1.3", "2"};
@@ -866,11 +909,11 @@ static void draw_clock(struct rng *rng, struct buf *line, void *state)
     /* Most of the time only a minority has wrong clocks: the last ones of the founders. */
     unsigned few = d->founders > 2 && !one_in(rng, 30) ? (d->founders - 1) / 2 : d->founders;
     unsigned wrong = d->founders - (unsigned)rng_below(rng, few);
-    if (one_in(rng, 25)) { /* all clocks jump, and the operator may trust them */
-        uint64_t jump_ms = rng_between(rng, 1, 30) * 86400000;
-        for (unsigned id = 1; id <= d->founders; id++)
-            buf_printf(line, "wall %u %llu\n", id, LLU(jump_ms));
-        buf_printf(line, "run 15000\ntrust %u\n", node);
+    if (one_in(rng, 12)) {
+        draw_wrong_hour(rng, line, d);
+    } else if (one_in(rng, 16)) {
+        draw_lasting_sends(rng, line, d);
+        buf_printf(line, "freeze %llu off=%d\n", LLU(any_span_ms(rng)), one_in(rng, 2));
     } else if (one_in(rng, 4))
         buf_printf(line, "wall %u right\n", wrong);
     else if (one_in(rng, 2))
@@ -1170,7 +1213,8 @@ static const struct generator generator = {
     .converge_ticks = 900,
     .last = draw_last,
     .menu = "run tick disk deliver settle send retry delete erase-user unblock forget read retain campaign "
-            "transfer drain member consume CONSUMED rule TTL_EXPIRED AGE_EXPIRED IDLE_EXPIRED "
+            "transfer drain member consume CONSUMED rule elapse freeze HIDDEN READER_PASSED_HIDDEN CAUGHT_UP "
+            "TTL_EXPIRED AGE_EXPIRED IDLE_EXPIRED "
             "legal-hold HOLD_REFUSED JOB_HELD SENDERS_NAMED SENDERS_DROPPED "
             "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
             "unclog "

@@ -188,7 +188,8 @@ static void add_disk_clause(struct buf *clauses, const struct reports *reports, 
 }
 
 /* Adds a clause with the kinds of alarms whose cause lasts (is_active) or has ended, if there are any. The alarms
- * `degraded` and `nospace` are left out, because their clauses name the nodes. */
+ * `degraded` and `nospace` are left out, because their clauses name the nodes. So is `clock_jumped`, which is no fault:
+ * it follows each pause and restore, and ends by itself. */
 static void add_alarm_clause(struct buf *clauses, const struct reports *reports, bool is_active)
 {
     const char *slugs[NODE_ALARM_KINDS];
@@ -197,7 +198,7 @@ static void add_alarm_clause(struct buf *clauses, const struct reports *reports,
         bool is_raised = false;
         for (uint32_t i = 0; i < reports->count; i++)
             is_raised |= find_alarm(&reports->nodes[i], kind, is_active) != NULL;
-        if (is_raised && kind != NODE_ALARM_DEGRADED && kind != NODE_ALARM_NOSPACE)
+        if (is_raised && kind != NODE_ALARM_DEGRADED && kind != NODE_ALARM_NOSPACE && kind != NODE_ALARM_CLOCK_JUMPED)
             slugs[count++] = node_alarm_slug(kind);
     }
     if (count == 0)

@@ -301,6 +301,7 @@ static struct blob *encode_group(struct request *req, const struct batch_request
                               .flags = batch->is_atomic ? COMMAND_ATOMIC | etag_append_flags(req, &batch->if_match) : 0,
                               .append = {.parts = parts, .parts_count = group->parts_count}};
     erased_check_stamp(&batch->erased, &command);
+    request_date_append(req, &command);
     return command_encode(&command);
 }
 

@@ -9,7 +9,7 @@
 
 /* Reads the members `since` and `before` of a body as milliseconds since 1970. Each is a time, or a duration before now.
  * The result is 0 only for a member that is absent.
- * Errors: ERR_BAD_PARAMETER; ERR_UNREADY one is a duration, and the cluster's clock is not trusted now (node_ago_ms) */
+ * Errors: ERR_BAD_PARAMETER; ERR_UNREADY one is a duration, and deletes lag (node_hiding) */
 MUST_USE enum err deletes_read_times(const struct request *req, const struct jvalue *body, uint64_t *ret_since_ms,
                                      uint64_t *ret_before_ms, struct why *why);
 

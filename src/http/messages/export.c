@@ -22,6 +22,7 @@ struct export
     struct read_options options;
     uint64_t next_seq_to_send, end_seq;  /* the seqs that remain */
     uint64_t messages, deleted, damaged; /* the seqs of each kind that were sent */
+    uint64_t hidden;                     /* those of `deleted` that have expired, but are not deleted yet */
     bool has_sent_totals;
     struct stream_query reads;
 };
@@ -40,6 +41,7 @@ static void write_missing_range(struct buf *out, const char *what, struct range 
 static void write_page(struct export *export, const struct msg_page *page, struct buf *out)
 {
     uint32_t next_deleted = 0, next_damaged = 0;
+    export->hidden += page->hidden_count;
     for (uint32_t i = 0; i <= page->messages_count; i++) {
         bool is_end = i == page->messages_count; /* an extra pass writes the ranges after the last message */
         uint64_t next_seq = is_end ? UINT64_MAX : page->messages[i].seq;
@@ -68,6 +70,8 @@ static void write_totals(const struct export *export, struct buf *out)
     buf_append_string(out, "{\"done\":true");
     jwrite_member_u64(out, "message_count", export->messages);
     jwrite_member_u64(out, "deleted_count", export->deleted);
+    if (export->hidden > 0)
+        jwrite_member_u64(out, "expired_count", export->hidden);
     if (export->damaged > 0)
         jwrite_member_u64(out, "damaged_count", export->damaged);
     jwrite_member_u64(out, "last_seq", export->end_seq);

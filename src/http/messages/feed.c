@@ -48,6 +48,7 @@ struct streamed_slot {
     uint64_t sent_id;          /* feed_progress.sent_id (msg/feed.h), which the cursor does not store */
     uint64_t paused_until_ms;  /* the slot is not read before this time */
     uint64_t periodic_read_ms; /* the slot is read at this time even if it has not changed */
+    uint64_t hidden_ms;        /* when a batch last passed a hidden message that may be shown again */
     uint32_t failures;         /* consecutive failed reads */
     /* is_behind: the slot may have unsent events. needs_scan: it can only continue with a scan of its channels
      * (msg/feed.h). is_remote: another node read its last batch. */
@@ -271,6 +272,7 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
     if (has_progress || is_or_was_behind)
         feed->is_cursor_event_outdated = true;
     feed_cursor_set(&feed->cursor, call->slot, &batch->next);
+    feed_cursor_note_hidden(&feed->cursor, call->slot, batch->hidden_index);
 
     /* If a scan is under way, remember the type and id of the channel at which it continues. */
     if (batch->next.scan.phase != FEED_NO_SCAN) {
@@ -285,6 +287,7 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
     *state = (struct streamed_slot){.sent_id = batch->next.sent_id,
                                     .paused_until_ms = batch->more ? 0 : now_ms + GATHER_MS,
                                     .periodic_read_ms = now_ms + PERIODIC_READ_MS,
+                                    .hidden_ms = batch->hidden_index != 0 ? now_ms : state->hidden_ms,
                                     .is_behind = batch->more,
                                     .needs_scan = batch->needs_scan,
                                     .is_remote = call->answer != NULL};
@@ -435,6 +438,21 @@ static bool should_read(struct request *req, const struct feed *feed, uint32_t s
     return now_ms >= state->periodic_read_ms || has_changes(req, feed, slot);
 }
 
+/* Reads a slot again from the hidden messages that the stream has passed, once deletes no longer lag. Each of them is
+ * then either shown or gone. The pause keeps the stream from spinning if the node that answers still sees a lag. */
+static void go_back_if_settled(struct request *req, struct feed *feed, uint32_t slot, uint64_t now_ms)
+{
+    struct streamed_slot *state = &feed->slots[slot];
+    if (feed->cursor.slots[slot].hidden_index == 0 || state->is_behind || now_ms < state->hidden_ms + PERIODIC_READ_MS)
+        return;
+    if (node_hiding(http_node(req->http)).deletes_lag)
+        return;
+
+    feed_cursor_go_back(&feed->cursor, slot);
+    state->sent_id = 0;
+    state->is_behind = true;
+}
+
 /* Prepares the READs of the next round, and counts them in feed->calls_count. That stays 0 if no slot needs a read. The
  * search continues where the last round stopped, so that every slot gets its turn. */
 static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
@@ -444,6 +462,7 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
     for (uint32_t i = 0; i < slots_count && feed->calls_count < feed->round_slots_max; i++) {
         uint32_t slot = (first_slot + i) % slots_count;
         struct streamed_slot *state = &feed->slots[slot];
+        go_back_if_settled(req, feed, slot, now_ms);
         if (!should_read(req, feed, slot, may_scan, now_ms))
             continue;
 

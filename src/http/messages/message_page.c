@@ -433,6 +433,7 @@ static void set_position(struct request *req, struct page_state *state, const st
     else
         *position = state->previous_position;
     position->seq = MAX(position->seq, covered_seq(state, page));
+    msg_note_hidden(&position->hidden, page->hidden);
 
     /* If the cluster was restored since the first page, the log indexes cannot be compared. The position keeps its old
      * history, so that `channels:sync` refuses it. */

@@ -161,6 +161,7 @@ void selected_count_reply(struct request *req, const struct selector *selector, 
     prepare_count(req, state, selector);
     state->finish = reply_counts;
     state->dry_run = dry_run;
+    state->walk.query.hides_expired = !dry_run;
 
     /* If the selector names one user, the reply also says whether that user is blocked. A block concerns all channels,
      * so a limited token does not see it. */

@@ -23,7 +23,7 @@ enum { PART_ROWS = 500, PART_MAX_BYTES = 64 * 1024 };
 
 /* The meaning of cursor.numbers: the channel type and seq of the last message that was sent, and the totals so far.
  * cursor.name is the channel id. */
-enum { CURSOR_CHANNEL_TYPE, CURSOR_MESSAGE_SEQ, CURSOR_MESSAGES, CURSOR_CHANNELS };
+enum { CURSOR_CHANNEL_TYPE, CURSOR_MESSAGE_SEQ, CURSOR_MESSAGES, CURSOR_CHANNELS, CURSOR_HIDDEN };
 
 struct selected_export {
     struct selection_walk walk;
@@ -33,6 +33,7 @@ struct selected_export {
     uint32_t slot, confirmed_end, slots_count;
     bool is_confirming, has_written_totals;
     uint64_t cursor_scope;
+    uint64_t hidden; /* selected messages that have expired, but are not deleted yet */
     struct stream_query reads;
     struct node_call *confirm_calls;
 };
@@ -75,6 +76,7 @@ static void write_message(struct selected_export *export, struct channel channel
     cursor.numbers[CURSOR_MESSAGE_SEQ] = message->seq;
     cursor.numbers[CURSOR_MESSAGES] = export->walk.messages;
     cursor.numbers[CURSOR_CHANNELS] = export->walk.channels;
+    cursor.numbers[CURSOR_HIDDEN] = export->hidden;
 
     payload_write_message(out, message);
     out->len--; /* drops the closing brace, so that more members can follow */
@@ -90,6 +92,8 @@ static void write_totals(const struct selected_export *export, struct buf *out)
     buf_append_string(out, "{\"done\":true");
     jwrite_member_u64(out, "message_count", export->walk.messages);
     jwrite_member_u64(out, "channel_count", export->walk.channels);
+    if (export->hidden > 0)
+        jwrite_member_u64(out, "expired_count", export->hidden);
     unmatched_write(&export->selector, out);
     buf_append_string(out, "}\n");
 }
@@ -127,6 +131,8 @@ static enum err export_next_messages(struct request *req, struct selected_export
         export->walk = before;
         return OK;
     }
+
+    export->hidden += found->hidden_count;
 
     /* The next query continues after these messages, or at the start of the next slot. */
     selection_walk_advance(&export->walk, found);
@@ -231,6 +237,7 @@ static enum err read_cursor(struct request *req, struct selected_export *export,
     selection_walk_seek(&export->walk, channel, cursor.numbers[CURSOR_MESSAGE_SEQ]);
     export->walk.messages = cursor.numbers[CURSOR_MESSAGES];
     export->walk.channels = cursor.numbers[CURSOR_CHANNELS];
+    export->hidden = cursor.numbers[CURSOR_HIDDEN];
     export->slot = channel_slot(channel, export->slots_count);
     return OK;
 }
@@ -254,6 +261,7 @@ static void start_export(struct request *req, const struct selector *selector)
     export->walk.query.selection = selector->selection;
     export->walk.own_channels = selector_own_channels(selector);
     export->walk.query.wants = MSG_SELECTED_MESSAGES;
+    export->walk.query.hides_expired = true;
     export->walk.query.rows_max = PART_ROWS;
     export->walk.query.max_bytes = PART_MAX_BYTES;
 

@@ -154,6 +154,7 @@ static enum err start_append(struct request *req, struct send *send, struct why 
                               .flags = etag_append_flags(req, &send->if_match),
                               .append = {.parts = &part, .parts_count = 1}};
     erased_check_stamp(&send->erased, &command);
+    request_date_append(req, &command);
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, reply_after_append);
     return OK;

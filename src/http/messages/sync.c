@@ -233,7 +233,7 @@ static void encode_or_decode_reader(struct codec *codec, struct msg_reader *read
     struct msg_position *at = &reader->position;
     codec_channel(codec, &reader->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &at->history, &at->index, &at->seq, &at->scan_seq, &at->scan_index, &at->seen_index,
-                  &reader->read_seq);
+                  &at->hidden.start, &at->hidden.end, &reader->read_seq);
 }
 
 /* Saves memory during a wait: encodes the channels and positions in sync->packed, and frees the scratch arena, which

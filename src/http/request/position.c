@@ -24,8 +24,9 @@ static bool needs_optional_fields(const struct msg_position *position)
     return position->scan_seq != 0 || position->scan_index != 0 || position->seen_index != 0;
 }
 
-void position_append(struct buf *buf, struct channel channel, const struct msg_position *position)
+void position_append(struct buf *buf, struct channel channel, const struct msg_position *whole)
 {
+    const struct msg_position packed = msg_position_pack(*whole), *position = &packed;
     struct buf raw = BUF_INIT;
     assert(position->history != 0);
 
@@ -76,7 +77,7 @@ static enum err decode(struct bytes raw, struct channel channel, struct msg_posi
     if (hash != hash_channel(channel, position.history))
         return why_set(why, ERR_BAD_POSITION, "the position is of another channel");
 
-    *ret = position;
+    *ret = msg_position_unpack(position);
     return OK;
 }
 

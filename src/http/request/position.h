@@ -13,7 +13,7 @@ enum { POSITION_MAX_BYTES = 96 }; /* of the string */
 
 /* Encodes a position in this channel as base64url text for a client, and appends it to buf. position->history must not
  * be 0. */
-void position_append(struct buf *buf, struct channel channel, const struct msg_position *position);
+void position_append(struct buf *buf, struct channel channel, const struct msg_position *whole);
 /* Decodes a position of this channel. Errors: ERR_BAD_POSITION if the text is not a position, or belongs to another
  * channel */
 MUST_USE enum err position_parse(struct bytes text, struct channel channel, struct msg_position *ret, struct why *why);

@@ -10,6 +10,8 @@
 #include "http/request/reply.h"
 #include "sys/clock.h"
 #include "text/jwrite.h"
+#include "wire/command.h"
+#include "wire/level.h"
 
 void request_prepare_call(struct request *req, struct node_call *call, enum node_call_kind kind, uint32_t slot)
 {
@@ -69,6 +71,15 @@ void request_prepare_command(struct request *req, struct node_call *call, uint32
     request_prepare_call(req, call, NODE_CALL_COMMAND, slot);
     call->command = command;
     exchange_charge_wait(exchange_of(req), command->len);
+}
+
+void request_date_append(const struct request *req, struct command *append)
+{
+    const struct node *node = http_node(req->http);
+    if (!node_level_is_reached(node, WIRE_LEVEL_3))
+        return;
+    append->flags |= COMMAND_DATED;
+    append->append.sent_ms = node_trusted_ms(node);
 }
 
 void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count, request_handler *next)

@@ -17,6 +17,7 @@
 #include "http/request/shared.h"
 
 struct token_grant;
+struct command;
 struct request;
 struct route;
 
@@ -182,6 +183,8 @@ void request_free_answers(struct request *req);
 bool request_is_postponed(const struct node_call *call);
 /* Initialises call as a COMMAND. Takes ownership of command. */
 void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot, struct blob *command);
+/* Adds to an APPEND the time from which its messages expire if their timestamps turn out to be in the future. */
+void request_date_append(const struct request *req, struct command *append);
 
 /* ---- waiting: use one of these, then return from the handler --------------------------------- */
 /* Runs next when all calls have ended. `calls` must be &req->call, or an array in the request's arena. */

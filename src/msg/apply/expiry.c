@@ -125,6 +125,15 @@ struct retention limits_in_force(const struct slot *slot, const struct head *hea
     return retention_of(&slot->rules, head->channel, own_limits(&head->row));
 }
 
+struct lifetime lifetime_of(const struct retention_rules *rules, struct channel channel, const struct row_channel *row)
+{
+    struct retention limits = retention_of(rules, channel, own_limits(row));
+    return (struct lifetime){.max_age_ms = limits.max_age_ms,
+                             .max_idle_ms = limits.max_idle_ms,
+                             .is_held = holds_covering(&rules->holds, channel) != NULL,
+                             .is_restored = rules->is_restored};
+}
+
 /* Returns when a message is due to be deleted under the age limit age_ms: when it reaches that age, plus a grace
  * period. age_ms 0 means that there is no limit. */
 static uint64_t due_ms_with_grace(uint64_t timestamp_ms, uint64_t age_ms)
@@ -161,6 +170,13 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
     if (message_count == 1) {
         due.due_ms = MIN(due.due_ms, due_ms_with_grace(row->timestamp_ms, limits.max_age_ms));
         due.due_ms = MIN(due.due_ms, due_ms_with_grace(row->timestamp_ms, limits.max_idle_ms));
+    }
+
+    /* The timestamp may be in the future (query/future.c). */
+    if (row->body.sent_ms != 0) {
+        due.due_ms = MIN(due.due_ms, due_ms_with_grace(row->body.sent_ms, row->body.expire_s * UINT64_C(1000)));
+        due.due_ms = MIN(due.due_ms, due_ms_with_grace(row->body.sent_ms, limits.max_age_ms));
+        due.due_ms = MIN(due.due_ms, due_ms_with_grace(row->body.sent_ms, limits.max_idle_ms));
     }
 
     /* A channel with too many messages or bytes needs its check at once. */
@@ -236,7 +252,9 @@ static void rules_put(struct msg *msg, struct slot *slot, const struct retention
     struct bytes old = slot->encoded_rules == NULL ? BYTES_NONE : slot->encoded_rules->bytes;
     slot_digest_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, old));
 
+    heads_share_rules(msg, slot->id, /* rules */ NULL, 0);
     rules_set_in_memory(msg, slot, rules);
+    heads_share_rules(msg, slot->id, &slot->rules, /* the entry of these rules */ slot->applied.index + 1);
     slot_digest_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes);
     expiry_request_check(msg, slot->id, /* all channels */ (struct channel){0});

@@ -37,5 +37,6 @@ void expiry_request_check(struct msg *msg, uint32_t slot, struct channel channel
 /* Passes the notifications of the open batch to msg_take_due. Call it after the batch was written. */
 void expiry_publish(struct msg *msg);
 void expiry_done(struct msg *msg);
+struct lifetime lifetime_of(const struct retention_rules *rules, struct channel channel, const struct row_channel *row);
 
 #endif

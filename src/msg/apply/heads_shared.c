@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "msg/apply/expiry.h"
 #include "msg/apply/heads.h"
 
 enum {
@@ -42,6 +43,7 @@ void heads_init(struct msg *msg)
     list_init(&msg->shared_lru);
 
     msg->unchanged_after = msg->slot_count == 0 ? NULL : alloc_array(msg->slot_count, sizeof(*msg->unchanged_after));
+    msg->shared_rules = msg->slot_count == 0 ? NULL : alloc_array(msg->slot_count, sizeof(*msg->shared_rules));
     for (uint32_t slot = 0; slot < msg->slot_count; slot++)
         msg->unchanged_after[slot] = UINT64_MAX;
 }
@@ -50,6 +52,7 @@ void heads_done(struct msg *msg)
 {
     map_free(msg->heads, head_free);
     free(msg->unchanged_after);
+    free(msg->shared_rules);
     buf_done(&msg->encoded_item);
     (void)pthread_mutex_destroy(&msg->heads_lock);
 }
@@ -177,6 +180,7 @@ void heads_close_slot(struct msg *msg, uint32_t slot)
      * new rows. */
     atomic_fetch_add(&msg->heads_epoch, 1);
     msg->unchanged_after[slot] = UINT64_MAX;
+    msg->shared_rules[slot].rules = NULL;
 
     struct list *next;
     for (struct list *at = msg->shared_lru.next; at != &msg->shared_lru; at = next) {
@@ -193,6 +197,14 @@ void heads_open_slot(struct msg *msg, const struct slot *slot)
     lock_heads(msg);
     atomic_fetch_add(&msg->heads_epoch, 1); /* an earlier snapshot can be from the middle of an install */
     msg->unchanged_after[slot->id] = MAX(slot->applied.index, 1);
+    msg->shared_rules[slot->id] = (struct shared_rules){&slot->rules, slot->applied.index};
+    unlock_heads(msg);
+}
+
+void heads_share_rules(struct msg *msg, uint32_t slot, const struct retention_rules *rules, uint64_t valid_from)
+{
+    lock_heads(msg);
+    msg->shared_rules[slot] = (struct shared_rules){rules, valid_from};
     unlock_heads(msg);
 }
 
@@ -266,6 +278,39 @@ bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct he
     }
     unlock_heads(msg);
     return is_copied;
+}
+
+bool heads_get_lifetime(struct msg *msg, uint32_t slot, struct channel channel, const struct row_channel *row,
+                        struct head_version version, struct lifetime *ret)
+{
+    lock_heads(msg);
+    const struct shared_rules *shared = &msg->shared_rules[slot];
+    bool is_valid = shared->rules != NULL && is_valid_for(msg, shared->valid_from, version);
+    if (is_valid)
+        *ret = lifetime_of(shared->rules, channel, row);
+    unlock_heads(msg);
+    return is_valid;
+}
+
+struct head_times head_get_times(struct msg *msg, uint32_t slot, struct channel channel, struct head_version version)
+{
+    struct head_times ret = {0};
+    lock_heads(msg);
+    const struct head *head = find(msg, slot, channel);
+    if (head != NULL && is_valid_for(msg, head->valid_from, version))
+        ret = head->times;
+    unlock_heads(msg);
+    return ret;
+}
+
+void head_offer_times(struct msg *msg, uint32_t slot, struct channel channel, struct head_version version,
+                      struct head_times times)
+{
+    lock_heads(msg);
+    struct head *head = find(msg, slot, channel);
+    if (head != NULL && is_valid_for(msg, head->valid_from, version))
+        head->times = times;
+    unlock_heads(msg);
 }
 
 struct newest_copy head_share_newest(struct msg *msg, uint32_t slot, struct channel channel,

@@ -50,9 +50,9 @@ static void explain_unused_seq(const struct view *view, uint64_t seq, struct why
         why_set(why, ERR_SEQ_NOT_FOUND, "seq %" PRIu64 " is above the last seq, %" PRIu64, seq, view->last_seq);
 }
 
-enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct arena *arena,
-                         struct msg_message *ret, uint64_t *ret_delete_index, uint64_t *ret_applied_index,
-                         struct why *why)
+enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct hiding hiding,
+                         struct arena *arena, struct msg_message *ret, uint64_t *ret_delete_index,
+                         uint64_t *ret_applied_index, struct why *why)
 {
     struct view view;
     enum err err = view_open_row(msg, channel, &view, why);
@@ -62,7 +62,10 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
     struct row_message row;
     struct range deleted_range = {0};
     uint64_t delete_index = 0;
-    err = find_row(&view, seq, &row, &deleted_range, why);
+    view_set_hiding(&view, hiding);
+    err = view_load_cutoffs(&view, why);
+    if (err == OK)
+        err = find_row(&view, seq, &row, &deleted_range, why);
     if (err == ERR_NOT_FOUND) {
         /* The seq has no row, and is not deleted. Above the last seq, that only means that it is not used yet
          * (ERR_SEQ_NOT_FOUND). Otherwise the store has lost the row. */
@@ -71,7 +74,9 @@ enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, 
             err = seq > view.last_seq ? ERR_SEQ_NOT_FOUND : view_fault(&view, ERR_CORRUPT, "a message", seq, why);
     }
 
-    if (err == OK) {
+    if (err == OK && view_hides(&view, &row)) {
+        err = why_set(why, ERR_SEQ_DELETED, "seq %" PRIu64 " has expired", seq);
+    } else if (err == OK) {
         message_copy(arena, seq, &row, ret);
     } else if (err == ERR_SEQ_DELETED) {
         err = find_delete_index(&view, seq, deleted_range, &delete_index, why);
@@ -100,6 +105,7 @@ struct picker {
     struct deleted_ranges deleted_ranges; /* reads the channel's deleted ranges; opened at the first use */
     struct ranges deleted_seqs;           /* the requested seqs that are deleted */
     uint64_t next_seq;                    /* 0 until the answer is full; then the seq at which the next answer starts */
+    struct range hidden;                  /* as in struct msg_page */
 };
 
 /* Adds a message to the answer. If the answer is full, sets next_seq instead. The first message fits at any size. */
@@ -139,6 +145,7 @@ static void picker_fill_page(const struct picker *picker, struct msg_page *ret)
         .more = picker->next_seq != 0,
         .next_seq = picker->next_seq,
         .applied_index = picker->view->applied.index,
+        .hidden = picker->hidden,
     };
 }
 
@@ -161,10 +168,20 @@ static enum err pick_seq(struct picker *picker, uint64_t seq, struct why *why)
         return OK;
     }
 
-    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
+    enum err err = view_load_cutoffs(view, why);
+    if (err != OK)
+        return err;
+    err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err != OK)
         return view_fault(view, err, "a message", seq, why);
-    add_message(picker, seq, &row);
+
+    if (!view_hides(view, &row)) {
+        add_message(picker, seq, &row);
+        return OK;
+    }
+    ranges_add(&picker->deleted_seqs, seq, seq);
+    if (view_may_show_again(view))
+        msg_note_hidden(&picker->hidden, (struct range){seq, seq});
     return OK;
 }
 
@@ -203,6 +220,7 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
     }
 
     struct picker picker;
+    view_set_hiding(&view, query->hiding);
     picker_init(&picker, &view, arena);
     for (uint32_t i = 0; err == OK && i < count && picker.next_seq == 0; i++) {
         bool is_repeated = i > 0 && sorted_seqs[i] == sorted_seqs[i - 1];
@@ -295,6 +313,7 @@ enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query, 
         return err;
 
     struct picker picker;
+    view_set_hiding(&view, query->hiding);
     picker_init(&picker, &view, arena);
     if (query->names_count != 0)
         err = query->from_uid.len != 0 ? pick_from_dedup(&picker, query, why) : pick_by_scan(&picker, query, why);

@@ -49,12 +49,12 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
     case MSG_QUERY_CLIENT_MSG_NO:
         return ask_for_page(msg, query, arena, ret, why);
     case MSG_QUERY_MESSAGE:
-        return msg_get_message(msg, query->channel, /* seq */ query->number, arena, &ret->message, &ret->delete_index,
-                               &ret->applied_index, why);
+        return msg_get_message(msg, query->channel, /* seq */ query->number, query->hiding, arena, &ret->message,
+                               &ret->delete_index, &ret->applied_index, why);
     case MSG_QUERY_CHANNEL:
-        err = msg_get_channel(msg, query->channel, arena, &ret->channel, why);
+        err = msg_get_channel(msg, query->channel, query->hiding, arena, &ret->channel, why);
         if (err == ERR_CORRUPT && query->channels.accepts_damaged)
-            err = msg_get_damaged_channel(msg, query->channel, arena, &ret->channel, why);
+            err = msg_get_damaged_channel(msg, query->channel, query->hiding, arena, &ret->channel, why);
         ret->applied_index = ret->channel.applied_index;
         return err;
     case MSG_QUERY_CHANNELS:
@@ -108,14 +108,33 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
     return why_set(why, ERR_NOT_SUPPORTED, "unknown kind of query: %u", query->kind);
 }
 
+/* Returns the query with its `hiding` in the member for its kind too. */
+static struct msg_query with_hiding(struct msg_query query)
+{
+    if (query.kind == MSG_QUERY_PAGE)
+        query.page.hiding = query.hiding;
+    else if (query.kind == MSG_QUERY_CHANNELS)
+        query.channels.hiding = query.hiding;
+    else if (query.kind == MSG_QUERY_PREVIEW)
+        query.preview.hiding = query.hiding;
+    else if (query.kind == MSG_QUERY_SELECTED)
+        query.selected.hiding = query.hiding;
+    else if (query.kind == MSG_QUERY_CHANGES)
+        query.changes.hiding = query.hiding;
+    else if (query.kind == MSG_QUERY_FEED)
+        query.feed.hiding = query.hiding;
+    return query;
+}
+
 enum err msg_ask(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
                  struct why *why)
 {
     /* The text of an error goes into the answer too, and the caller's `why` may be NULL. */
     struct why local_why = {.err = OK};
+    const struct msg_query whole = with_hiding(*query);
     *ret = (struct msg_answer){.err = OK};
     if (!budget_has_refused(arena->budget))
-        ret->err = dispatch_query(msg, query, arena, ret, &local_why);
+        ret->err = dispatch_query(msg, &whole, arena, ret, &local_why);
     if (ret->err == OK && budget_has_refused(arena->budget))
         *ret = (struct msg_answer){.err = budget_check(arena->budget, &local_why)}; /* the answer may be incomplete */
     if (ret->err == OK)

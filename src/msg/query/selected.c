@@ -32,6 +32,7 @@ struct selected_search {
     uint64_t examined_rows; /* the messages and channels examined so far */
     uint64_t selected_count;
     uint64_t answer_bytes;    /* the size of the messages that were copied into the answer */
+    struct view *view;        /* tells which messages are hidden; NULL: none is */
     bool lists_channels_only; /* list the selected channels only, without reading messages */
 };
 
@@ -196,6 +197,10 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     struct deleted_ranges deleted_ranges;
     bool has_no_row = false;
     enum err err = walk->query->selection.since_ms == 0 ? OK : skip_older(walk, name, &seq);
+    if (err == OK && walk->view != NULL)
+        err = view_move_to_channel(walk->view, name, /* why */ NULL);
+    if (err == OK && walk->view != NULL)
+        err = view_load_cutoffs(walk->view, /* why */ NULL);
     if (err == OK)
         err = open_deleted_ranges(walk, name, seq, &deleted_ranges, &has_no_row);
     if (err != OK)
@@ -215,7 +220,9 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
 
         /* If the answer has no room for this message, stop. The next query begins with it. */
         ret->more = has_reached_limit(walk);
-        if (!ret->more && is_selected)
+        if (!ret->more && is_selected && walk->view != NULL && view_hides(walk->view, row))
+            ret->hidden_count++;
+        else if (!ret->more && is_selected)
             ret->more = !add_message(walk, &channel, store_iter_number(iter), row);
         if (ret->more) {
             ret->next = name;
@@ -523,6 +530,16 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     struct selected_search walk = {
         .query = query, .store = msg->store, .snapshot = snapshot, .arena = arena, .ret = &found};
+    struct view view = {.store = msg->store,
+                        .snapshot = snapshot,
+                        .slot = query->slot,
+                        .began_ms = atomic_load(&msg->began_ms),
+                        .hiding = query->hiding,
+                        .rules = &walk.rules};
+    store_value_init(&view.value);
+    store_value_init(&view.scratch);
+    if (query->hides_expired)
+        walk.view = &view;
 
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
     if (err == OK)
@@ -531,7 +548,7 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
         err = read_is_blocked(&walk);
     if (err == OK)
         err = walk_channels(&walk);
-    store_snapshot_free(msg->store, snapshot);
+    view_close(&view); /* frees the snapshot */
 
     if (err != OK)
         return why_set(why, err, "cannot read the selected messages in slot %u", query->slot);

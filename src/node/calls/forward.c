@@ -81,7 +81,7 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
     enum call_kind kind = CALL_COMMAND;
     if (call->kind == NODE_CALL_READ) {
         kind = CALL_QUERY;
-        query_encode_request(&body, call);
+        query_encode_request(group->node, &body, call);
     } else if (!is_command) {
         kind = CALL_ADMIN;
         admin_encode_request(&body, call);

@@ -24,6 +24,7 @@
 #include "node/disk/background.h"
 #include "node/limits.h"
 #include "wire/call.h"
+#include "wire/level.h"
 #include "wire/limits.h"
 
 enum {
@@ -124,11 +125,19 @@ void query_forward_or_refuse(struct group *group, struct node_call *call)
         refuse_unready(group, call, ERR_UNREADY, "; no other member can be reached");
 }
 
-void query_encode_request(struct buf *buf, const struct node_call *call)
+void query_encode_request(const struct node *node, struct buf *buf, const struct node_call *call)
 {
     buf_put_u8(buf, (uint8_t)call->read.consistency);
     buf_put_varint(buf, call->read.min_index);
-    msg_encode_queries(buf, call->read.queries, call->read.queries_count);
+
+    /* A selection is always the only query of its call. */
+    struct msg_query first = call->read.queries[0];
+    bool is_too_new =
+        first.kind == MSG_QUERY_SELECTED && first.selected.hides_expired && !node_level_is_reached(node, WIRE_LEVEL_3);
+    assert(!is_too_new || call->read.queries_count == 1);
+    if (is_too_new)
+        first.selected.hides_expired = false;
+    msg_encode_queries(buf, is_too_new ? &first : call->read.queries, call->read.queries_count);
 }
 
 /* Stops waiting for the node that the read was sent to, and records that node so that it is not asked next. */
@@ -370,6 +379,16 @@ static void remote_read_respond(struct remote_read *remote, struct bytes result)
     remote_read_free(remote);
 }
 
+/* Appends an answer to `block`, without what the other node may not understand yet. */
+static void encode_answer(const struct node *node, struct buf *block, uint8_t kind, struct msg_answer *answer)
+{
+    if (!node_level_is_reached(node, WIRE_LEVEL_3)) {
+        answer->page.hidden_count = answer->feed.hidden_index = 0;
+        answer->page.hidden = (struct range){0};
+    }
+    msg_encode_answer(block, kind, answer);
+}
+
 /* Reads the answer to one query from this node's store, and appends it to remote->encoded, which may grow to at most
  * max bytes. Returns only errors that fail the whole request. */
 static enum err answer_one(struct remote_read *remote, const struct msg_query *query, size_t max)
@@ -386,7 +405,7 @@ static enum err answer_one(struct remote_read *remote, const struct msg_query *q
         err = OK; /* other errors are encoded as the query's answer */
 
     if (err == OK)
-        msg_encode_answer(&block, query->kind, &answer);
+        encode_answer(remote->node, &block, query->kind, &answer);
     if (err == OK && remote->encoded.len + block.len + BLOCK_LENGTH_MAX_BYTES > max) {
         err = why_set(&remote->why, ERR_TOO_LARGE,
                       "the answer is larger than %zu bytes, the limit between nodes: read "
@@ -444,7 +463,7 @@ static bool answer_on_loop(struct remote_read *remote)
 
     if (is_answered) {
         struct buf block = BUF_INIT;
-        msg_encode_answer(&block, query->kind, &answer);
+        encode_answer(node, &block, query->kind, &answer);
         put_response_header(remote);
         buf_put_block(&remote->encoded, buf_bytes(&block));
         buf_done(&block);

@@ -57,11 +57,10 @@ static void finish_or_forward(struct group *group, struct node_call *call)
         waiter_finish(group->node, call, OK, NULL);
 }
 
-/* Returns whether the read need not wait any longer: its log index is applied. After a restore from a backup, the
- * messages that have expired since the backup must also have been deleted. */
+/* Returns whether the read need not wait any longer: its log index is applied. */
 static bool is_satisfied(const struct group *group, const struct node_call *call)
 {
-    return call->priv.index <= group->applied && !group->awaits_expiry_after_restore;
+    return call->priv.index <= group->applied;
 }
 
 /* Makes the read wait until call->priv.index is applied. Ends it at once if that index is applied already. */

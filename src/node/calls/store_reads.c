@@ -116,7 +116,7 @@ struct msg_period query_recent_proofs(const struct node *node)
     /* A delete job is kept for keep_ms after its proof, so that the client can fetch a certificate of the erasure. */
     uint64_t keep_ms = query_proven_keep_ms(node);
     uint64_t cutoff_ms = node_ago_ms(node, keep_ms);
-    if (cutoff_ms == 0) /* this node does not trust its time, so any proof may be recent */
+    if (cutoff_ms == 0) /* the time is not confirmed, so any proof may be recent */
         return (struct msg_period){0, UINT64_MAX};
 
     /* The period begins just after the cutoff. It ends in the future, because an earlier leader whose clock was ahead
@@ -135,6 +135,7 @@ uint64_t node_history(const struct node *node)
 static struct msg_query with_local_inputs(struct node *node, const struct msg_query *query, uint32_t slot)
 {
     struct msg_query local_query = *query;
+    local_query.hiding = node_hiding(node);
 
     /* A read normally fails at a damaged row, so that the client asks another node. If this node has the only copy, it
      * is better to return the rows that are intact. For channels, accepts_damaged allows that. For messages,

@@ -57,9 +57,6 @@ struct group {
     /* Valid on a leader that sweeps the slot (upkeep/sender_sweep.c): no entry after this log index is a DELETE_JOB
      * or a FORGET, which remove names. */
     raft_index last_name_removal;
-    /* The slot was restored from a backup: reads wait until upkeep/expiry.c has deleted the messages that have expired
-     * meanwhile */
-    bool awaits_expiry_after_restore;
 
     /* The log, including what the disk thread has not written yet */
     struct raft_pos base, last; /* base: the entry before the first one */

@@ -18,9 +18,10 @@ struct peer {
     bool is_unwilling;   /* by its last health report it gives up all its leaderships, as it does when it stops */
 
     /* From the peer's last report of its clock (time/cluster_time.c) */
-    int64_t clock_offset_ms; /* the peer's wall clock minus this node's boot clock */
-    uint64_t clock_heard_ms; /* boot clock when the report arrived; 0: there was none */
-    uint64_t trusted_ms;     /* the peer's trusted time in that report (rule 4 in cluster_time.c) */
+    int64_t clock_offset_ms;      /* the peer's wall clock minus this node's boot clock */
+    uint64_t clock_heard_ms;      /* boot clock when the report arrived; 0: there was none */
+    uint64_t clock_asked_ms;      /* boot clock when this node asked for it */
+    uint64_t expiry_ms, floor_ms; /* as in struct frame_clock */
 
     /* From the member table */
     enum members_state state;

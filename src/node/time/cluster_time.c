@@ -7,20 +7,15 @@
  * 2. A clock *step* (a change of more than TIME_STEP_MS) is followed only when it has lasted for TIME_FRESH_MS.
  *    Replies can be that old, so two clocks that are wrong one after the other could look like a majority. While a
  *    forward step is pending, the node proposes nothing: its machine may have been suspended, and messages with the
- *    old time would expire early. For the same reason, a step back by more than TIME_JUMP_MS behind the trusted time
- *    (rule 4) stays pending until an operator clears the alarm clock_jumped.
- * 3. Data expires only while a majority confirms the time.
- * 4. The *brake*: nothing expires while the time is more than TIME_JUMP_MS ahead of the *trusted time*. That advances
- *    only with the boot clock, so steps add up. A node takes over the latest trusted time of the members that reply.
- *    The current time becomes the trusted time in three cases:
- *    - The cluster is new. A restored one begins with the time of its sources.
- *    - An operator clears the alarm clock_jumped.
- *    - The cluster may have been off, for at most TIME_OFF_MS: this node has just started, it was not braked when it
- *      stopped, and no member has a later trusted time.
+ *    old time would expire early.
+ * 3. Data is deleted by age only while a majority confirms the time.
+ * 4. Hiding can be undone, and deleting cannot. So reads hide expired messages by the cluster time (node_hiding), while
+ *    deletes go by the expiry time, which follows it slowly. The cluster time never goes below a floor. expiry_time.c
+ *    has both.
  * 5. A slot's leader proposes its writes and its expiry. So a node that has lacked the clocks of a majority for
  *    TIME_LACK_MS leads only if no other node can.
  *
- * An alarm is raised whenever one of these rules delays writes or expiry. Only the trusted time is stored.
+ * An alarm is raised whenever one of these rules delays writes or expiry.
  *
  * The time is *confirmed* while a majority agrees with it, and no step is pending. It is *known*, so that the node may
  * timestamp writes, if it has been confirmed at least once, and no forward step is pending. */
@@ -32,42 +27,32 @@
 #include "node/health/health.h"
 #include "node/state/node_state.h"
 #include "node/time/cluster_time.h"
+#include "node/time/expiry_time.h"
 #include "sys/log.h"
 #include "wire/frame.h"
+#include "wire/level.h"
 
 enum {
-    TIME_STEP_MS = 5000, /* clocks that differ by at most this much agree */
-    TIME_HOUR_MS = 3600000,
-    TIME_DAY_MS = 24 * TIME_HOUR_MS,
-    TIME_JUMP_MS = TIME_HOUR_MS,
-    TIME_OFF_MS = 7 * TIME_DAY_MS,
-    TIME_DRIFT_DIVISOR = 1000, /* the boot clock may be slow by one part in this many */
     /* The interval at which clocks are exchanged. The frames also serve as pings (health/health.c). With a round number
      * they could miss every pause of a peer that pauses regularly, as under a quota of processor time. */
     TIME_ASK_MS = 1137,
     TIME_ASK_FIRST_MS = 100, /* the same interval until a majority has agreed for the first time */
     TIME_FRESH_MS = 10000,   /* older replies are ignored */
     TIME_TRIP_MAX_MS = 2000, /* replies with a longer round trip are ignored */
-    TIME_LACK_MS = 2000,     /* rule 5; a start or a pause must not move leaders */
-    TIME_STORE_MS = 60000    /* the trusted time is stored when it has changed by this much */
+    TIME_LACK_MS = 2000      /* rule 5; a start or a pause must not move leaders */
 };
-#define TIME_MAX_MS 253402300799999ull /* end of the year 9999 */
 
 /* The state of the rules. Their result is node->clock. All offsets are a Unix time minus the boot clock of this
  * node. */
 struct cluster_time {
-    bool was_ever_confirmed;        /* rule 1: a majority has agreed at least once since the start */
-    int64_t step_offset_ms;         /* rule 2: the offset that the majority reported last */
-    uint64_t step_since_ms;         /* rule 2: boot clock when the pending step began; 0: none is pending */
-    bool refuses_step;              /* rule 2: the pending step waits for an operator */
-    uint64_t trusted_ms, stored_ms; /* rule 4: the trusted time, and its value on disk; 0: none */
-    uint64_t started_with_ms;       /* rule 4: stored_ms at the start */
-    uint64_t advanced_ms;           /* rule 4: boot clock when trusted_ms last advanced; 0: not since the start */
-    uint64_t confirmed_ms;          /* rule 4: boot clock when a majority first agreed */
-    bool is_braked;
-    /* Rule 4: a node has watched the clocks since the trusted time, so the cluster was not just off. That is stored while
-     * the node is braked. */
-    bool is_watched, is_stored_as_watched;
+    bool was_ever_confirmed;   /* rule 1: a majority has agreed at least once since the start */
+    int64_t offset_ms;         /* rule 1: of the clocks that the node follows */
+    int64_t step_offset_ms;    /* rule 2: the offset that the majority reported last */
+    uint64_t step_since_ms;    /* rule 2: boot clock when the pending step began; 0: none is pending */
+    struct expiry_time expiry; /* rule 4 */
+    /* Rule 4: the offset of this node's own clock in the last turn, and the boot clock at its last step */
+    int64_t own_offset_ms;
+    uint64_t own_step_ms;
     uint64_t lack_since_ms; /* rule 5: boot clock when the node first found that it lacks the time; 0: it has it */
     /* Times of the boot clock. asked_ms: when the members' clocks were last requested. joined_ms: since when this
      * process has been in a cluster */
@@ -78,9 +63,10 @@ struct cluster_time {
 struct poll {
     /* number of members that count towards the majority, and of those that have replied, with this node */
     uint32_t members_count, heard_count;
-    int64_t median_offset_ms; /* the median offset; this node's own offset if no majority agrees */
-    bool is_agreed;           /* a majority of the members is near the median */
-    uint64_t trusted_ms;      /* the latest trusted time among the members that have replied */
+    int64_t median_offset_ms;  /* the median offset; this node's own offset if no majority agrees */
+    bool is_agreed;            /* a majority of the members is near the median */
+    bool is_current;           /* that holds without the replies from before the last step of this node's clock */
+    struct time_bounds bounds; /* the latest ones among the other members that have replied */
 };
 
 static uint64_t boot_now(const struct node *node)
@@ -112,7 +98,7 @@ static bool has_recent_clock(const struct node *node, const struct peer *peer, u
     return peer->clock_heard_ms != 0 && boot_now(node) - peer->clock_heard_ms < within_ms;
 }
 
-/* Sends this node's wall clock to the peer in a CLOCK frame, together with its trusted time, the times of the last
+/* Sends this node's wall clock to the peer in a CLOCK frame, together with its expiry time and floor, the times of the last
  * backups, and its health.
  *
  * A frame can ask, answer, or both. A node asks by putting its boot clock into asked_ms. The answer echoes that value
@@ -126,7 +112,9 @@ static void send_clock(struct node *node, const struct peer *peer, uint64_t answ
                                 .last_full_backup_ms = node_last_backup_ms(node, NODE_BACKUP_FULL),
                                 .answered_ms = answered_ms,
                                 .wall_ms = node->world.wall_ms(node->world.arg),
-                                .trusted_ms = node->time->trusted_ms};
+                                .expiry_ms = node->time->expiry.bounds.expiry_ms};
+    if (node_level_is_reached(node, WIRE_LEVEL_3))
+        clock.floor_ms = node->time->expiry.bounds.floor_ms;
     health_send(node, peer->member.id, &clock);
 
     struct buf body = BUF_INIT;
@@ -163,8 +151,10 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     /* Store the peer's clock as an offset, assuming that the peer read it halfway through the round trip. */
     if (is_answer) {
         peer->clock_offset_ms = offset_of(clock->wall_ms, boot_ms - round_trip_ms / 2);
-        peer->trusted_ms = MIN(clock->trusted_ms, TIME_MAX_MS);
+        peer->expiry_ms = MIN(clock->expiry_ms, TIME_MAX_MS);
+        peer->floor_ms = MIN(clock->floor_ms, TIME_MAX_MS);
         peer->clock_heard_ms = boot_ms;
+        peer->clock_asked_ms = clock->answered_ms;
     }
 
     if (clock->asked_ms != 0)
@@ -185,11 +175,11 @@ static bool counts_while_silent(const struct peer *peer)
 }
 
 /* Summarizes the recent clocks, beginning with this node's own: their median, whether a majority of the members agrees
- * with it (rule 1), and the latest trusted time. If no majority agrees, this node's clock replaces the median. */
+ * with it (rule 1), and the latest bounds. If no majority agrees, this node's clock replaces the median. */
 static struct poll summarize_clocks(const struct node *node)
 {
     int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
-    struct poll ret = {.members_count = 1, .heard_count = 1, .trusted_ms = node->time->trusted_ms};
+    struct poll ret = {.members_count = 1, .heard_count = 1};
     for (uint32_t i = 0; i < node->peers_count; i++) {
         const struct peer *peer = &node->peers[i];
         if (peer->member.id == node->options.id)
@@ -197,7 +187,8 @@ static struct poll summarize_clocks(const struct node *node)
 
         if (has_recent_clock(node, peer, TIME_FRESH_MS)) {
             clocks[ret.heard_count++] = peer->clock_offset_ms;
-            ret.trusted_ms = MAX(ret.trusted_ms, peer->trusted_ms);
+            ret.bounds.expiry_ms = MAX(ret.bounds.expiry_ms, peer->expiry_ms);
+            ret.bounds.floor_ms = MAX(ret.bounds.floor_ms, peer->floor_ms);
             ret.members_count++;
         } else if (counts_while_silent(peer)) {
             ret.members_count++;
@@ -213,60 +204,23 @@ static struct poll summarize_clocks(const struct node *node)
     ret.is_agreed = agreeing * 2 > ret.members_count;
     if (!ret.is_agreed)
         ret.median_offset_ms = own_offset(node);
+
+    /* If all machines were paused together, the old replies agree with each other, and this node's clock is right. */
+    uint32_t current = is_same_time(own_offset(node), ret.median_offset_ms);
+    for (const struct peer *peer = node->peers; peer < node->peers + node->peers_count; peer++)
+        current += has_recent_clock(node, peer, TIME_FRESH_MS) && peer->clock_asked_ms >= node->time->own_step_ms &&
+                   is_same_time(peer->clock_offset_ms, ret.median_offset_ms);
+    ret.is_current = current * 2 > ret.members_count;
     return ret;
 }
 
 /* ---- the rules ------------------------------------------------------------------------------- */
 
-/* Returns the trusted time as of now, but no later than the cluster time; 0: there is none. */
-static uint64_t trusted_now(const struct node *node)
-{
-    const struct cluster_time *time = node->time;
-    uint64_t passed_ms = time->advanced_ms == 0 ? 0 : boot_now(node) - time->advanced_ms;
-    return MIN(time->trusted_ms + passed_ms, node_time_ms(node));
-}
-
-static void raise_jump_alarm(struct node *node, int64_t step_ms)
-{
-    uint64_t size_ms = (uint64_t)llabs(step_ms);
-    bool has_days = size_ms >= 2 * (uint64_t)TIME_DAY_MS;
-    uint64_t unit_ms = has_days ? TIME_DAY_MS : 60000;
-    log_warn("node", "the time has jumped, nothing expires until the alarm is cleared", "ahead_ms=%" PRId64, step_ms);
-    alarm_raise(node, NODE_ALARM_CLOCK_JUMPED,
-                "nothing expires, because the %s by %" PRIu64
-                " %s: correct the clocks if they are wrong, otherwise run "
-                "'lethectl alarm clear %" PRIu64 "-clock_jumped'",
-                step_ms > 0 ? "time has jumped ahead" : "clocks have jumped back", (size_ms + unit_ms / 2) / unit_ms,
-                has_days ? "days" : "minutes", (uint64_t)node->options.id);
-}
-
-/* Whether a time is so early that it needs an operator (rule 2). Soon after a start, the clocks may take back what the
- * node has accepted as the time for which it was off: NTP corrects a wrong hardware clock then. */
-static bool is_far_back(const struct node *node, int64_t offset_ms)
-{
-    const struct cluster_time *time = node->time;
-    uint64_t earliest_ms = trusted_now(node);
-    if (time->started_with_ms != 0 && boot_now(node) - time->confirmed_ms < TIME_HOUR_MS)
-        earliest_ms = MIN(earliest_ms, time->started_with_ms);
-    return (int64_t)boot_now(node) + offset_ms + TIME_JUMP_MS < (int64_t)earliest_ms;
-}
-
-static void set_refuses_step(struct node *node, bool refuses_step, int64_t step_ms)
-{
-    struct cluster_time *time = node->time;
-    if (refuses_step && !time->refuses_step)
-        raise_jump_alarm(node, step_ms);
-    else if (!refuses_step && time->refuses_step && !time->is_braked)
-        alarm_end(node, NODE_ALARM_CLOCK_JUMPED);
-    time->refuses_step = refuses_step;
-}
-
 /* Adjusts the offset by rules 1 and 2, and decides whether the time is known. Returns whether it is confirmed. */
 static bool follow_majority(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
-    int64_t offset_ms = atomic_load(&node->clock.offset_ms);
-    int64_t ahead_ms = poll->median_offset_ms - offset_ms; /* how far the poll is ahead of this node's time */
+    int64_t ahead_ms = poll->median_offset_ms - time->offset_ms; /* how far the poll is ahead of this node's time */
 
     /* Rule 2: measure how long the majority has reported the same step. A different step begins the wait again. */
     bool is_step = poll->is_agreed && time->was_ever_confirmed && !is_same_time(ahead_ms, 0);
@@ -276,83 +230,40 @@ static bool follow_majority(struct node *node, const struct poll *poll)
         time->step_since_ms = boot_now(node);
     time->step_offset_ms = poll->median_offset_ms;
     bool is_step_pending = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS;
-    set_refuses_step(node, is_step && !is_step_pending && is_far_back(node, poll->median_offset_ms), ahead_ms);
-    bool is_confirmed = poll->is_agreed && !is_step_pending && !time->refuses_step;
+    bool is_confirmed = poll->is_agreed && !is_step_pending;
 
     if (!time->was_ever_confirmed) {
         /* No majority had agreed before this poll, so the node has timestamped nothing yet, and may change its time
          * freely. Without a majority, median_offset_ms is this node's own clock. */
-        atomic_store(&node->clock.offset_ms, poll->median_offset_ms);
+        time->offset_ms = poll->median_offset_ms;
     } else if (is_confirmed && is_step) {
         log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, ahead_ms);
-        atomic_store(&node->clock.offset_ms, poll->median_offset_ms);
+        time->offset_ms = poll->median_offset_ms;
     } else if (is_confirmed) {
         /* Correct only half of a small difference, to smooth errors of measurement. */
-        atomic_store(&node->clock.offset_ms, offset_ms + ahead_ms / 2);
+        time->offset_ms += ahead_ms / 2;
     }
-    if (is_confirmed && !time->was_ever_confirmed)
-        time->confirmed_ms = boot_now(node);
     time->was_ever_confirmed |= is_confirmed;
-
-    /* While a forward step is pending, this node's time may be behind, so it must not timestamp commands. */
-    bool is_behind = is_step_pending && ahead_ms > 0;
-    atomic_store(&node->clock.is_known, time->was_ever_confirmed && !is_behind);
     return is_confirmed;
 }
 
-/* Advances the trusted time by what has passed on the boot clock. After a step back it waits for the time instead, so
- * that a prompt correction of that step is no jump. */
-static void advance_trusted(struct node *node, uint64_t now_ms)
+static bool is_own_step_recent(const struct node *node)
 {
-    struct cluster_time *time = node->time;
-    if (time->advanced_ms == 0)
-        return;
-
-    uint64_t boot_ms = boot_now(node), passed_ms = boot_ms - time->advanced_ms;
-    time->advanced_ms = boot_ms;
-    if (time->trusted_ms < now_ms)
-        time->trusted_ms = MIN(now_ms, time->trusted_ms + passed_ms + passed_ms / TIME_DRIFT_DIVISOR);
+    return node->time->own_step_ms != 0 && boot_now(node) - node->time->own_step_ms < TIME_ASK_MS;
 }
 
-/* Sets or releases the brake (rule 4). Call it only while a majority confirms the time. */
-static void update_brake(struct node *node, const struct poll *poll)
-{
-    struct cluster_time *time = node->time;
-    uint64_t now_ms = node_time_ms(node);
-    time->is_watched |= poll->trusted_ms > time->trusted_ms;
-    advance_trusted(node, now_ms);
-
-    /* A trusted time in the future would weaken the brake. */
-    time->trusted_ms = MIN(MAX(time->trusted_ms, poll->trusted_ms), now_ms + TIME_JUMP_MS);
-    if (time->trusted_ms == 0 || (!time->is_watched && now_ms <= time->trusted_ms + TIME_OFF_MS))
-        time->trusted_ms = MAX(time->trusted_ms, now_ms);
-
-    bool has_jumped = now_ms > time->trusted_ms + TIME_JUMP_MS;
-    if (has_jumped && !time->is_braked)
-        raise_jump_alarm(node, (int64_t)(now_ms - time->trusted_ms));
-    else if (!has_jumped && time->is_braked)
-        alarm_end(node, NODE_ALARM_CLOCK_JUMPED);
-
-    time->is_braked = has_jumped;
-    if (!has_jumped) {
-        time->is_watched = true;
-        time->advanced_ms = boot_now(node);
-    }
-}
-
-/* Whether a node that has just started should wait before it judges a time that is far ahead (rule 4). A silent member
- * may have a later trusted time. A member that has one may be waiting likewise, and then find that the cluster was
- * off. */
-static bool awaits_other_members(const struct node *node, const struct poll *poll)
+/* Sets the cluster time, the expiry time and the floor in node->clock. They run with the boot clock from there. */
+static void publish_times(struct node *node)
 {
     const struct cluster_time *time = node->time;
-    if (time->is_watched || poll->trusted_ms == 0 || node_time_ms(node) <= poll->trusted_ms + TIME_JUMP_MS)
-        return false;
+    const struct expiry_time *expiry = &time->expiry;
+    bool has_bounds = expiry->bounds.floor_ms != 0;
+    int64_t floor_offset_ms = has_bounds ? offset_of(expiry->bounds.floor_ms, expiry->advanced_ms) : time->offset_ms;
+    int64_t expiry_offset_ms = has_bounds ? offset_of(expiry->bounds.expiry_ms, expiry->advanced_ms) : time->offset_ms;
 
-    uint64_t waited_ms = boot_now(node) - time->confirmed_ms;
-    if (poll->trusted_ms > time->trusted_ms)
-        return waited_ms < 2 * TIME_FRESH_MS;
-    return poll->heard_count < poll->members_count && waited_ms < TIME_FRESH_MS;
+    atomic_store(&node->clock.offset_ms, MAX(time->offset_ms, floor_offset_ms));
+    atomic_store(&node->clock.floor_offset_ms, floor_offset_ms);
+    atomic_store(&node->clock.expiry_offset_ms, expiry_offset_ms);
 }
 
 /* Sets node->clock.is_lacking while this node has been without the time of a majority for TIME_LACK_MS (rule 5), and
@@ -373,37 +284,13 @@ static void update_is_lacking(struct node *node, const struct poll *poll)
     disk_report(node);
 }
 
-/* Stores the trusted time if it has changed by TIME_STORE_MS, so that the brake also works after a restart. A byte
- * follows it while the brake must hold however short the jump was. 0.1.0 ignores that byte. */
-static void store_trusted(struct node *node)
-{
-    struct cluster_time *time = node->time;
-    bool is_watched = time->is_watched && (time->is_braked || time->advanced_ms == 0);
-    if (llabs((int64_t)time->trusted_ms - (int64_t)time->stored_ms) < TIME_STORE_MS &&
-        is_watched == time->is_stored_as_watched)
-        return;
-    if (space_refuses_upkeep(node)) /* a restart then finds an old time, as if the node had been down */
-        return;
-
-    struct buf value = BUF_INIT;
-    buf_put_le64(&value, time->trusted_ms);
-    if (is_watched)
-        buf_put_u8(&value, 1);
-
-    store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_TIME, buf_bytes(&value));
-    disk_want_sync(node);
-    buf_done(&value);
-
-    time->stored_ms = time->trusted_ms;
-    time->is_stored_as_watched = is_watched;
-}
-
 /* Raises or ends two alarms: clock_unconfirmed while no majority confirms the time, and clock_wrong while this
  * node's own wall clock differs from it. */
 static void update_alarms(struct node *node, const struct poll *poll, bool is_confirmed)
 {
-    const char *effect = time_is_known(node) ? "nothing expires" : "writes are refused and nothing expires";
-    if (is_confirmed || node->time->refuses_step) {
+    const char *effect =
+        time_is_known(node) ? "nothing is deleted by age" : "writes are refused and nothing is deleted by age";
+    if (is_confirmed) {
         alarm_end(node, NODE_ALARM_CLOCK_UNCONFIRMED);
     } else if (poll->is_agreed) {
         /* A majority agrees, but not for long enough yet, for example after a step (rule 2). */
@@ -423,7 +310,7 @@ static void update_alarms(struct node *node, const struct poll *poll, bool is_co
     }
 
     /* Compare this node's own clock with the majority, or without a majority with the time that it uses. */
-    int64_t reference_offset_ms = poll->is_agreed ? poll->median_offset_ms : atomic_load(&node->clock.offset_ms);
+    int64_t reference_offset_ms = poll->is_agreed ? poll->median_offset_ms : node->time->offset_ms;
     int64_t error_ms = own_offset(node) - reference_offset_ms;
     if (is_same_time(error_ms, 0)) {
         alarm_end(node, NODE_ALARM_CLOCK_WRONG);
@@ -438,35 +325,50 @@ static void update_alarms(struct node *node, const struct poll *poll, bool is_co
     }
 }
 
-/* Applies all rules to the latest clocks of the members, and publishes the result in node->clock. */
-static void apply_rules(struct node *node)
+/* Applies all rules to the latest clocks of the members, and publishes the result in node->clock. is_cleared: an
+ * operator has just cleared the alarm clock_jumped. */
+static void apply_rules(struct node *node, bool is_cleared)
 {
     struct cluster_time *time = node->time;
     struct poll poll = summarize_clocks(node);
     bool is_confirmed = follow_majority(node, &poll);
 
-    /* The brake needs a trusted time to notice a jump. A newly added node has none, and must learn it from an older
-     * member. So if no trusted time is known and some members have not replied, wait for them before confirming the
-     * time. The wait ends TIME_FRESH_MS after this node has started or joined. */
-    bool may_learn_trusted = poll.trusted_ms == 0 && poll.heard_count < poll.members_count;
-    if (may_learn_trusted && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
+    /* A newly added node has no expiry time, and must learn it from an older member. So if none is known and some
+     * members have not replied, wait for them before confirming the time. The wait ends TIME_FRESH_MS after this node
+     * has started or joined. */
+    bool has_bounds = time->expiry.bounds.floor_ms != 0 || poll.bounds.expiry_ms != 0;
+    bool may_learn_bounds = !has_bounds && poll.heard_count < poll.members_count;
+    if (may_learn_bounds && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
         is_confirmed = false;
 
-    if (is_confirmed && awaits_other_members(node, &poll))
+    /* A step ahead of this node's clock may be the end of a pause, of which the replies of the members know nothing. */
+    bool may_have_paused =
+        is_own_step_recent(node) && !poll.is_current && time->own_offset_ms > time->offset_ms + TIME_STEP_MS;
+    if (may_have_paused)
         is_confirmed = false;
 
-    if (is_confirmed)
-        update_brake(node, &poll);
+    /* If the clocks have just changed, the operator may mean another time, and the alarm returns. */
+    if (is_confirmed) {
+        uint64_t boot_ms = boot_now(node), clocks_ms = (uint64_t)MAX((int64_t)boot_ms + time->offset_ms, 1);
+        if (is_cleared && poll.is_current)
+            expiry_time_confirm(&time->expiry, boot_ms, clocks_ms);
+        else
+            expiry_time_advance(&time->expiry, boot_ms, clocks_ms, poll.bounds);
+        expiry_time_report(node, &time->expiry, clocks_ms);
+    }
 
-    /* Expiry reads the time through an offset of its own. TIME_NO_OFFSET there means that nothing may expire. */
-    bool may_expire = is_confirmed && !time->is_braked;
-    atomic_store(&node->clock.expiry_offset_ms, may_expire ? atomic_load(&node->clock.offset_ms) : TIME_NO_OFFSET);
+    /* The times come first: other threads use them as soon as they see the values below. */
+    publish_times(node);
+    bool is_step_pending = !is_confirmed && time->step_since_ms != 0;
+    atomic_store(&node->clock.pending_offset_ms, is_step_pending ? time->step_offset_ms : TIME_NO_OFFSET);
+    atomic_store(&node->clock.judged_offset_ms, is_confirmed && poll.is_current ? time->own_offset_ms : TIME_NO_OFFSET);
+    atomic_store(&node->clock.is_confirmed, is_confirmed);
 
-    uint64_t trusted_ms = trusted_now(node), ahead_ms = node_time_ms(node) - trusted_ms;
-    atomic_store(&node->clock.untrusted_ms, trusted_ms != 0 && ahead_ms > TIME_JUMP_MS ? ahead_ms : 0);
+    /* While a forward step is pending, this node's time may be behind, so it must not timestamp commands. */
+    bool is_behind = may_have_paused || (is_step_pending && time->step_offset_ms > time->offset_ms);
+    atomic_store(&node->clock.is_known, time->was_ever_confirmed && !is_behind);
 
     update_is_lacking(node, &poll);
-    store_trusted(node);
     update_alarms(node, &poll, is_confirmed);
 }
 
@@ -481,6 +383,17 @@ bool time_turn(struct node *node)
     uint64_t boot_ms = boot_now(node);
     bool was_known = time_is_known(node);
 
+    /* Reads hide by this node's clock after its step, until a majority has judged that. So ask the members at once. */
+    int64_t own_offset_ms = own_offset(node);
+    if (!is_same_time(own_offset_ms, time->own_offset_ms)) {
+        time->own_step_ms = boot_ms;
+        for (uint32_t i = 0; i < node->peers_count; i++)
+            node->peers[i].clock_asked_ms = 0; /* it can be of this very millisecond */
+        time_exchange_soon(node);
+    }
+    time->own_offset_ms = own_offset_ms;
+    bool awaits_judgment = is_own_step_recent(node) && atomic_load(&node->clock.judged_offset_ms) == TIME_NO_OFFSET;
+
     uint64_t interval_ms = time->was_ever_confirmed ? TIME_ASK_MS : TIME_ASK_FIRST_MS;
     bool is_due = time->asked_ms == 0 || boot_ms - time->asked_ms >= interval_ms;
     if (is_due) {
@@ -490,14 +403,7 @@ bool time_turn(struct node *node)
                 send_clock(node, &node->peers[i], /* answered_ms */ 0);
     }
 
-    /* An operator who clears the alarm accepts the time of the clocks (rules 2 and 4). */
-    bool is_alarm_cleared = (time->is_braked || time->refuses_step) && !alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED);
-    if (is_alarm_cleared) {
-        if (time->refuses_step)
-            atomic_store(&node->clock.offset_ms, time->step_offset_ms);
-        time->is_braked = time->refuses_step = false;
-        time->trusted_ms = node_time_ms(node);
-    }
+    bool is_cleared = expiry_time_take_clearing(node, &time->expiry);
 
     /* A node that has not joined a cluster yet (history == 0) skips the rules: it would be a majority by itself, and
      * would trust its own, possibly wrong clock. It only advances joined_ms, which therefore stops at the time of
@@ -507,8 +413,8 @@ bool time_turn(struct node *node)
      * them in every turn, because writes are waiting for that confirmation. */
     if (atomic_load(&node->history) == 0)
         time->joined_ms = boot_ms;
-    else if (is_due || is_alarm_cleared || !time->was_ever_confirmed)
-        apply_rules(node);
+    else if (is_due || is_cleared || awaits_judgment || !time->was_ever_confirmed)
+        apply_rules(node, is_cleared);
 
     return time_is_known(node) && !was_known;
 }
@@ -521,28 +427,17 @@ void time_new(struct node *node)
     node->time->joined_ms = boot_now(node);
 
     /* Until a majority has agreed, the node uses its own clock, and nothing expires. */
-    atomic_store(&node->clock.offset_ms, own_offset(node));
-    atomic_store(&node->clock.expiry_offset_ms, TIME_NO_OFFSET);
+    node->time->offset_ms = node->time->own_offset_ms = own_offset(node);
+    atomic_store(&node->clock.pending_offset_ms, TIME_NO_OFFSET);
+    atomic_store(&node->clock.judged_offset_ms, TIME_NO_OFFSET);
+    publish_times(node);
 }
 
 enum err time_boot(struct node *node, struct why *why)
 {
-    struct store_value value;
-    struct bytes bytes;
-    store_value_init(&value);
-    enum err err =
-        store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_TIME, &value, &bytes);
-    if (err == OK) {
-        struct reader reader = reader_of(bytes);
-        uint64_t stored_ms = reader_le64(&reader);
-        node->time->trusted_ms = node->time->stored_ms = node->time->started_with_ms = MIN(stored_ms, TIME_MAX_MS);
-        node->time->is_watched = node->time->is_stored_as_watched = reader_left(&reader) > 0;
-    }
-    store_value_done(&value);
-
-    if (err == OK || err == ERR_NOT_FOUND)
-        return OK;
-    return why_set(why, err, "cannot read the time at which this node last ran");
+    enum err err = expiry_time_load(node, &node->time->expiry, why);
+    publish_times(node);
+    return err;
 }
 
 void time_free(struct node *node)

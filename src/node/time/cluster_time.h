@@ -9,7 +9,7 @@
 struct frame_clock;
 
 void time_new(struct node *node);
-/* Reads the stored trusted time (rule 4 in cluster_time.c). Errors: ERR_CORRUPT, ERR_DISK_FAILED */
+/* Reads the stored expiry time and floor. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err time_boot(struct node *node, struct why *why);
 void time_free(struct node *node);
 /* Exchanges clocks when that is due, and updates the time. Call it in each turn, before starting calls. Returns true if

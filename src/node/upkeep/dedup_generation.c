@@ -30,7 +30,7 @@ void dedup_generation_each_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
-    if (group->role != RAFT_LEADER || !time_is_trusted(node)) {
+    if (group->role != RAFT_LEADER || !time_is_confirmed(node)) {
         upkeep->future_since_ms = 0;
         return;
     }
@@ -69,7 +69,10 @@ void dedup_generation_each_second(struct group *group, uint64_t time_ms)
     /* A slot without dedup rows needs no new generation. */
     bool is_old = time_ms >= state.dedup_started_ms + quarter_ms;
     if (state.dedup_rows > 0 && (is_old || is_future)) {
-        struct command command = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {.window_ms = window_ms}};
+        /* The window counts back from the time of the command, but must end at the expiry time. */
+        uint64_t expiry_ms = time_of_expiry_ms(node), lag_ms = time_ms - MIN(time_ms, expiry_ms);
+        struct command command = {.kind = COMMAND_DEDUP_GENERATION,
+                                  .dedup_generation = {.window_ms = window_ms + lag_ms}};
         struct raft_pos pos;
         (void)route_propose_own(group, &command, &pos); /* if refused, the next check retries */
     }

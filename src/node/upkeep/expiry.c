@@ -7,7 +7,7 @@
  * changes that make a channel due earlier (msg_take_due).
  *
  * A scan checks all channels of a slot, over many steps, to fill the schedule. It runs in four cases: the node has
- * become leader; the rules have changed; the cluster time has gone back; or a channel that was left out of the
+ * become leader; the rules have changed; the expiry time has gone back; or a channel that was left out of the
  * schedule, being more than AHEAD_MS ahead, will soon be due. Otherwise only the rows of due channels are read.
  *
  * The memory of the schedules is limited (has_room). A channel that does not fit is left to a scan, which begins when
@@ -28,8 +28,6 @@
 #include "msg/retention.h"
 #include "node/calls/calls.h"
 #include "node/disk/background.h"
-#include "node/disk/disk.h"
-#include "node/health/alarm.h"
 #include "node/health/fail.h"
 #include "node/limits.h"
 #include "node/state/clock.h"
@@ -56,14 +54,13 @@ struct scheduled_channel {
     uint8_t key[]; /* type and id */
 };
 
-/* The expiry schedule of one slot. Times are cluster times, unless they are marked as monotonic. */
+/* The expiry schedule of one slot. Times are expiry times, unless they are marked as monotonic. */
 struct schedule {
     raft_term term;           /* the leader's term in which the schedule was built; 0: the schedule is empty */
     struct map *items;        /* owned: struct scheduled_channel, by key_of */
     struct heap due;          /* the items by due time */
     uint64_t bytes;           /* of the items */
     uint64_t overflow_due_ms; /* earliest due time of the channels for which there was no room */
-    bool has_due_overflow;    /* one of them was already due then */
 
     /* earliest due time of the channels left out of the schedule; the next scan begins SCAN_EARLY_MS before it */
     uint64_t unscheduled_due_ms;
@@ -83,7 +80,8 @@ struct schedule {
 struct expiry {
     struct schedule *slots;        /* owned */
     uint64_t bytes;                /* of all schedules */
-    uint64_t cluster_ms;           /* cluster time of this turn of the loop */
+    uint64_t expiry_ms;            /* expiry time of this turn of the loop */
+    uint64_t stamp_ms;             /* cluster time of this turn */
     slot_id current_slot;          /* the slot that was last offered a step */
     bool may_have_work;            /* a slot may have something to do now */
     uint32_t proposals_since_wait; /* commands proposed since expiry last waited for its commands to be applied */
@@ -149,7 +147,7 @@ static bool has_room(const struct group *group, bool is_due)
 
 /* Schedules the channel for due->due_ms, but not before earliest_ms. If it is already scheduled earlier, it keeps that
  * time. */
-static void schedule_add(struct group *group, const struct msg_due *due, uint64_t earliest_ms, uint64_t cluster_ms)
+static void schedule_add(struct group *group, const struct msg_due *due, uint64_t earliest_ms, uint64_t expiry_ms)
 {
     struct schedule *schedule = schedule_of(group);
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
@@ -163,14 +161,13 @@ static void schedule_add(struct group *group, const struct msg_due *due, uint64_
     if (item != NULL)
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
 
-    if (due_ms > cluster_ms + AHEAD_MS) {
+    if (due_ms > expiry_ms + AHEAD_MS) {
         schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, due_ms);
         return;
     }
 
-    if (item == NULL && !has_room(group, /* is_due */ due_ms <= cluster_ms + MSG_AGAIN_MS)) {
+    if (item == NULL && !has_room(group, /* is_due */ due_ms <= expiry_ms + MSG_AGAIN_MS)) {
         schedule->overflow_due_ms = MIN(schedule->overflow_due_ms, due_ms);
-        schedule->has_due_overflow |= due_ms <= cluster_ms;
         return;
     }
 
@@ -227,16 +224,16 @@ static void on_due_earlier(void *arg, uint32_t slot, const struct msg_due *due)
     struct node *node = arg;
     struct expiry *expiry = node->upkeep->expiry;
     struct schedule *schedule = &expiry->slots[slot];
-    uint64_t cluster_ms = expiry->cluster_ms;
+    uint64_t expiry_ms = expiry->expiry_ms;
     if (schedule->term == 0)
         return;
 
     /* Under new rules, any channel outside the schedule may be due now. Recording that makes begin_scan_if_due start a
      * scan. */
     if (due->channel.id.len > 0)
-        schedule_add(&node->groups[slot], due, cluster_ms + MSG_AGAIN_MS, cluster_ms);
+        schedule_add(&node->groups[slot], due, expiry_ms + MSG_AGAIN_MS, expiry_ms);
     else
-        schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, cluster_ms);
+        schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, expiry_ms);
 }
 
 /* ---- background thread ----------------------------------------------------------------------- */
@@ -313,7 +310,7 @@ static void report_damage(struct group *group)
 /* Proposes the commands that a step has found for one channel, and schedules the channel again. old_due_ms is the time
  * at which it was due. */
 static void propose_and_reschedule(struct group *group, const struct msg_expired_channel *checked, uint64_t old_due_ms,
-                                   uint64_t cluster_ms)
+                                   uint64_t expiry_ms)
 {
     struct msg_due due = checked->due;
 
@@ -321,7 +318,7 @@ static void propose_and_reschedule(struct group *group, const struct msg_expired
     if (checked->is_damaged) {
         report_damage(group);
         if (checked->commands_count == 0)
-            due.due_ms = cluster_ms + DAMAGE_RETRY_MS;
+            due.due_ms = expiry_ms + DAMAGE_RETRY_MS;
     }
 
     /* If a command is refused, the channel keeps its old due time, so that it is still due in the slot's next step. */
@@ -332,12 +329,12 @@ static void propose_and_reschedule(struct group *group, const struct msg_expired
     /* Put the channel back into the heap if it is due within AHEAD_MS, and otherwise free its item. If the step has
      * left work undone, due.due_ms can be far in the past. It is raised to old_due_ms, so that the metrics measure the
      * delay from the time for which the channel was scheduled. */
-    schedule_add(group, &due, /* earliest_ms */ old_due_ms, cluster_ms);
+    schedule_add(group, &due, /* earliest_ms */ old_due_ms, expiry_ms);
     free_item_if_unscheduled(group, due.channel);
 }
 
 /* After a step of a scan, records after which channel the scan continues, or that it has ended. */
-static void advance_scan(struct group *group, const struct msg_expired *found, uint64_t cluster_ms)
+static void advance_scan(struct group *group, const struct msg_expired *found, uint64_t expiry_ms)
 {
     struct schedule *schedule = schedule_of(group);
     struct bytes resume_after_id = found->next.id;
@@ -346,7 +343,7 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
      * channel outside the schedule is due. So pretend that such a channel is due SCAN_EARLY_MS after rescan_ms. */
     if (found->has_damage) {
         report_damage(group);
-        uint64_t rescan_ms = cluster_ms + DAMAGE_RETRY_MS;
+        uint64_t rescan_ms = expiry_ms + DAMAGE_RETRY_MS;
         schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, rescan_ms + SCAN_EARLY_MS);
     }
 
@@ -359,7 +356,7 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
     else
         schedule->running_scan_due_ms = MSG_NEVER; /* no channel is left: the scan has ended */
 
-    schedule->scanned_ms = cluster_ms;
+    schedule->scanned_ms = expiry_ms;
 }
 
 /* Acts on the result of a step: proposes its commands, and schedules its channels again. */
@@ -368,7 +365,7 @@ static void use_step_result(struct group *group)
     struct node *node = group->node;
     struct expiry *expiry = node->upkeep->expiry;
     const struct msg_expired *found = &expiry->found;
-    uint64_t cluster_ms = expiry->cluster_ms;
+    uint64_t expiry_ms = expiry->expiry_ms;
 
     /* Propose to remove the rows that deleted messages have left in the ttl index. */
     bool are_drops_proposed = true;
@@ -380,17 +377,17 @@ static void use_step_result(struct group *group)
      * now. */
     for (uint32_t i = 0; i < found->count; i++) {
         bool was_due = i < expiry->query.count;
-        uint64_t old_due_ms = was_due ? expiry->query.channels[i].due_ms : cluster_ms;
-        propose_and_reschedule(group, &found->channels[i], old_due_ms, cluster_ms);
+        uint64_t old_due_ms = was_due ? expiry->query.channels[i].due_ms : expiry_ms;
+        propose_and_reschedule(group, &found->channels[i], old_due_ms, expiry_ms);
     }
 
     /* If the removal of the stale rows could not be proposed, make their channels due now, to try again. */
     for (uint32_t i = 0; !are_drops_proposed && i < found->drops.count; i++)
-        schedule_add(group, &(struct msg_due){.channel = found->drops.rows[i].channel}, /* earliest_ms */ cluster_ms,
-                     cluster_ms);
+        schedule_add(group, &(struct msg_due){.channel = found->drops.rows[i].channel}, /* earliest_ms */ expiry_ms,
+                     expiry_ms);
 
     if (expiry->query.scans)
-        advance_scan(group, found, cluster_ms);
+        advance_scan(group, found, expiry_ms);
 }
 
 /* Returns whether the error of a step must stop the node. A disk failure always does, and damaged rows never do. Other
@@ -443,33 +440,6 @@ static bool waits_for_apply(const struct group *group)
     return leads_healthy_slot(group) && schedule->term == group->term && group->applied < schedule->proposed.index;
 }
 
-/* After a restore from a backup, reads of a slot wait until the messages that expired since the backup are deleted.
- * This function ends that wait, also for later starts of the node. */
-static void end_restore_wait(struct group *group)
-{
-    if (!group->awaits_expiry_after_restore)
-        return;
-
-    group->awaits_expiry_after_restore = false;
-    store_put_slot_value(disk_write_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
-
-    group_mark_stats_stale(group);
-    group->node->is_publish_due = true;
-    read_on_applied(group);
-}
-
-/* Whether the messages that had expired before a restore are deleted: the log that existed at the start is applied, and
- * all channels that were due at the end of the last scan are done. Channels that became due later do not count, because
- * with new messages arriving, some may always be due. No scan may be running. */
-static bool is_backlog_deleted(const struct group *group)
-{
-    const struct schedule *schedule = schedule_of(group);
-    uint64_t scan_end_ms = schedule->scanned_ms;
-    if (schedule->has_due_overflow)
-        return false;
-    return heap_first_ms(&schedule->due) > scan_end_ms && group->applied >= group->last_at_start;
-}
-
 /* Moves up to STEP_CHANNELS due channels from the heap into expiry->query, the input of the next step. Their items are
  * not freed: they stay in the map schedule->items while the step runs. */
 static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
@@ -496,26 +466,25 @@ static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
 
 /* Gives a new leader an empty schedule. It does not know when its channels are due, so it assumes that some are due
  * now, which makes a scan begin. */
-static void schedule_restart(struct expiry *expiry, struct schedule *schedule, raft_term term, uint64_t cluster_ms)
+static void schedule_restart(struct expiry *expiry, struct schedule *schedule, raft_term term, uint64_t expiry_ms)
 {
     schedule_discard(expiry, schedule);
     schedule->term = term;
     schedule->items = map_new();
     schedule->overflow_due_ms = MSG_NEVER;
-    schedule->unscheduled_due_ms = cluster_ms;
+    schedule->unscheduled_due_ms = expiry_ms;
     schedule->running_scan_due_ms = MSG_NEVER;
 }
 
 /* Begins a scan if none is running, and a channel outside the schedule will soon be due. */
-static void begin_scan_if_due(struct schedule *schedule, uint64_t cluster_ms)
+static void begin_scan_if_due(struct schedule *schedule, uint64_t expiry_ms)
 {
     bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
-    if (!is_scanning && MAX(schedule->overflow_due_ms, schedule->scanned_ms + OVERFLOW_PAUSE_MS) <= cluster_ms) {
+    if (!is_scanning && MAX(schedule->overflow_due_ms, schedule->scanned_ms + OVERFLOW_PAUSE_MS) <= expiry_ms) {
         schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, schedule->overflow_due_ms);
         schedule->overflow_due_ms = MSG_NEVER;
-        schedule->has_due_overflow = false;
     }
-    if (is_scanning || schedule->unscheduled_due_ms > cluster_ms + SCAN_EARLY_MS)
+    if (is_scanning || schedule->unscheduled_due_ms > expiry_ms + SCAN_EARLY_MS)
         return;
 
     /* The scan visits all channels, and so computes unscheduled_due_ms afresh from those that it leaves out. The old
@@ -530,25 +499,26 @@ static bool begin_step(struct group *group)
     struct node *node = group->node;
     struct expiry *expiry = node->upkeep->expiry;
     struct schedule *schedule = schedule_of(group);
-    uint64_t cluster_ms = expiry->cluster_ms;
+    uint64_t expiry_ms = expiry->expiry_ms;
     if (!leads_healthy_slot(group) || node->now_ms < schedule->paused_until_ms || waits_for_apply(group))
         return false;
 
     /* Build a new schedule if there is none, or if it dates from an earlier Raft term. */
     if (schedule->term != group->term)
-        schedule_restart(expiry, schedule, group->term, cluster_ms);
-    begin_scan_if_due(schedule, cluster_ms);
+        schedule_restart(expiry, schedule, group->term, expiry_ms);
+    begin_scan_if_due(schedule, expiry_ms);
 
     bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
-    if (!is_scanning && is_backlog_deleted(group))
-        end_restore_wait(group);
-
-    if (!is_scanning && heap_first_ms(&schedule->due) > cluster_ms)
+    if (!is_scanning && heap_first_ms(&schedule->due) > expiry_ms)
         return false;
 
     /* The step checks the due channels, and during a scan also the next few channels after scan_after. The query gets a
      * copy of scan_after's id, because the schedule may be discarded while the step runs. */
-    expiry->query = (struct msg_expired_query){.slot = group->slot, .now_ms = cluster_ms, .scans = is_scanning};
+    expiry->query = (struct msg_expired_query){.slot = group->slot,
+                                               .now_ms = expiry_ms,
+                                               .scans = is_scanning,
+                                               .hiding = node_hiding(node),
+                                               .spares_by_age = !time_is_confirmed(node)};
     expiry->query.after =
         (struct channel){schedule->scan_after.type, arena_copy(&expiry->arena, schedule->scan_after.id)};
     move_due_to_query(expiry, schedule);
@@ -566,16 +536,17 @@ static void discard_slot(struct expiry *expiry, slot_id slot)
         expiry->is_step_obsolete = true;
 }
 
-/* Reads the cluster time. If it has gone back, discards all schedules, because their due times now lie too far
- * ahead. */
+/* Reads the time. If it has gone back, discards all schedules: their due times now lie too far ahead, and messages may
+ * have timestamps in the future. */
 static void update_time(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
-    uint64_t cluster_ms = node_time_ms(node);
-    if (cluster_ms + BACK_MS < expiry->cluster_ms)
+    uint64_t expiry_ms = time_of_expiry_ms(node), stamp_ms = node_time_ms(node);
+    if (expiry_ms + BACK_MS < expiry->expiry_ms || stamp_ms + BACK_MS < expiry->stamp_ms)
         for (uint32_t i = 0; i < node->groups_count; i++)
             discard_slot(expiry, i);
-    expiry->cluster_ms = cluster_ms;
+    expiry->expiry_ms = expiry_ms;
+    expiry->stamp_ms = stamp_ms;
 }
 
 /* Returns whether the slot waits for commands that it has proposed within the last second. */
@@ -593,7 +564,7 @@ void expiry_turn(struct node *node)
 
     if (!expiry->may_have_work || expiry->is_step_running)
         return;
-    if (node->is_failed || node->has_begun_drain || !time_is_trusted(node))
+    if (node->is_failed || node->has_begun_drain || !time_is_known(node))
         return;
 
     /* Limit the commands in flight. current_slot is the slot of the latest step. */
@@ -637,13 +608,6 @@ void expiry_each_second(struct node *node)
             owed_set(&schedule->blocked, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGE_RETRY_MS)
             owed_set(&schedule->blocked, node->now_ms, NULL);
-
-        /* End the wait of reads after a restore if it could last forever: another voter may lead the slot, or expiry is
-         * blocked. Until the cluster begins, a slot has no voter at all. */
-        bool has_other_voters = node_history(node) != 0 && !group_is_only_voter(group);
-        bool is_blocked = schedule->blocked.blocked_by != NULL || alarm_is_raised(node, NODE_ALARM_CLOCK_JUMPED);
-        if (has_other_voters || is_blocked)
-            end_restore_wait(group);
     }
 
     expiry->may_have_work = true;
@@ -656,19 +620,19 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     const struct node *node = group->node;
     int32_t slot = (int32_t)group->slot;
     const struct expiry *expiry = node->upkeep->expiry;
-    uint64_t cluster_ms = node_time_ms(node);
+    uint64_t expiry_ms = time_of_expiry_ms(node);
 
     overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->blocked, node->now_ms);
 
-    /* Nothing expires while the cluster time is in doubt. That problem has its own alarm. */
-    if (!time_is_trusted(node))
+    /* Nothing is deleted by age while the time is not confirmed. That problem has its own alarm. */
+    if (!time_is_confirmed(node))
         return;
 
     /* This node has just become the slot's leader, and knows no due times until the slot's first step. The node runs
      * one step at a time, so the slot may be waiting for another step to end. Report how long that step has run. */
     if (schedule->term != group->term) {
         if (expiry->is_step_running && leads_healthy_slot(group))
-            overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)cluster_ms - (int64_t)expiry->query.now_ms,
+            overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)expiry_ms - (int64_t)expiry->query.now_ms,
                           /* blocked_by */ NULL);
         return;
     }
@@ -678,8 +642,8 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     uint64_t due_ms = first_due_ms(schedule);
     if (expiry->is_step_running && expiry->query.slot == group->slot && expiry->query.count > 0)
         due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
-    if (due_ms < cluster_ms)
-        overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(cluster_ms - due_ms),
+    if (due_ms < expiry_ms)
+        overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(expiry_ms - due_ms),
                       waits_for_apply(group) ? "not_applied" : NULL);
 }
 

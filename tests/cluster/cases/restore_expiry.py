@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Rules change after a backup, and messages expire while the cluster is gone. The restored node has the rules of the
 differential in every slot, and its first read shows no message that is due. With a clock that is a year ahead, it
-deletes nothing until the operator confirms the time."""
+hides messages, but deletes none until the operator confirms the time."""
 import time
 
 from tests.lib import PATIENCE, equal, retry, stays, wait_until
@@ -9,7 +9,7 @@ from tests.lib.members import ask
 from tests.lib.preload import Preload
 from tests.lib.rescue import back_up, back_up_since, restore
 
-TITLE = "a restore has the newest rules, and deletes what is due before the first read"
+TITLE = "a restore has the newest rules, and shows nothing that has expired"
 CI_SECONDS = 12
 SECONDS = 12
 CHANNELS = 20
@@ -26,27 +26,32 @@ def restore_a_year_later(context):
     def count():
         return node.insist("POST", "/v1/messages:count", {"channel_type": 2}, expect=200).json["message_count"]
 
+    def stored_count():
+        body = {"channel_type": 2, "dry_run": True}
+        return node.insist("POST", "/v1/messages:delete", body, expect=200).json["message_count"]
+
     def restore_ahead(name, source):
         restored = restore(context, name, [source], 4)
         clock = Preload(restored)
         clock.clock(365 * 86400)
         return restored.start(clock.wrapper).wait_ready()
 
-    def expect_brake():
-        stays(lambda: count() == 2 * CHANNELS, 2, "nothing expires")
+    def expect_lag():
+        equal(count(), CHANNELS)
+        stays(lambda: stored_count() == 2 * CHANNELS, 2, "nothing is deleted")
         equal([alarm["kind"] for alarm in node.alarms() if alarm["kind"].startswith("clock")], ["clock_jumped"])
 
     node = restore_ahead("ahead", backup)
-    expect_brake()
+    expect_lag()
 
     # What that node leaves does not vouch for its time either.
-    for name, source in ("again", back_up(context, [node], "braked")), ("directory", node.data_dir):
+    for name, source in ("again", back_up(context, [node], "lagging")), ("directory", node.data_dir):
         node.stop()
         node = restore_ahead(name, source)
-        expect_brake()
+        expect_lag()
 
     node.ask("POST", "/v1/alarms/1-clock_jumped:clear", {}, expect=200)
-    wait_until(lambda: count() == CHANNELS, PATIENCE, "the ttl has ended")
+    wait_until(lambda: stored_count() == CHANNELS, PATIENCE, "the ttl has ended")
     node.stop()
 
 

@@ -9,7 +9,7 @@ from tests.lib.members import ask
 from tests.lib.preload import Preload
 from tests.lib.rescue import served
 
-TITLE = "one wrong wall clock: deletes by age, timestamps, the brake"
+TITLE = "one wrong wall clock: deletes by age, timestamps, a start far ahead"
 CI_SECONDS = 1
 SECONDS = 1
 DAY = 86400
@@ -70,9 +70,13 @@ def one_of_three(context):
 
 
 def single(context):
-    """A single node starts with a clock that is 31 days ahead. Nothing expires until the operator clears the alarm."""
+    """A single node starts with a clock that is 31 days ahead. It hides the old message, but keeps it."""
     _, node = context.single()
     preload = Preload(node)
+
+    def first_seq():
+        return served(node, "GET", "/v1/channels/2/a")["first_seq"]
+
     node.start(wrapper=preload.wrapper).wait_ready()
     served(node, "PUT", "/v1/channels/2/a/retention", {"max_age": "30d"})
     send(node, "a")
@@ -83,9 +87,11 @@ def single(context):
     expect(send(node, "a") > 30 * DAY, "new messages follow the clock")
     status = node.ask("POST", "/v1/channels/2/a/deletes", {"before": "-30d"}).status
     expect(status == 503, f"a delete by age returned {status}")
-    stays(lambda: count(node, "a") == 2, 2, "no message expires after the jump")
+    expect(count(node, "a") == 1, "the old message is shown")
+    stays(lambda: first_seq() == 1, 2, "no message is deleted after the jump")
+    expect(served(node, "GET", "/v1/cluster")["health"]["healthy"], "the cluster is not healthy")
     served(node, "POST", f"/v1/alarms/{node.id}-clock_jumped:clear", {})
-    wait_until(lambda: count(node, "a") == 1, PATIENCE, "the old message expires")
+    wait_until(lambda: first_seq() == 2, PATIENCE, "the old message is deleted")
     expect(not alarms(node), "an alarm stays")
 
 

@@ -143,8 +143,8 @@ def test_a_message_has_a_ttl(daemon):
         [one.get("expires_at", one["timestamp"]) - one["timestamp"] for one in client.page(channel)["messages"]],
         [7 * 86400000, 0, (2**32 - 1) * 1000],
     )
-    equal(
-        {
+    until(
+        lambda: {
             (d["operator"], d["reason"])
             for d in client.get(path_of(channel) + "/deletes?include_automatic=true", expect=200).json["deletes"]
         },

@@ -23,6 +23,7 @@ SENT = {
 }
 # These belong to the cluster that stores the message: its random salt, places in its log, and sums that cover both.
 OF_THE_CLUSTER = {"salt", "message_id", "edit_index", "total_bytes", "total_digest", "excess_bytes", "excess_digest"}
+OF_THE_CLUSTER |= {"sent_at"}  # what it knew of its clocks
 
 
 def stored_messages(daemon):

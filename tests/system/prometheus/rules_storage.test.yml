@@ -259,6 +259,8 @@ tests:
         values: '0x4 1x40'
       - series: 'lethe_alarms{job="lethe",instance="c",kind="clock_jumped"}'
         values: '0x4 1x40'
+      - series: 'lethe_alarms{job="lethe",instance="c",kind="clock_unconfirmed"}'
+        values: '0x4 1x40'
       - series: 'lethe_alarms{job="lethe",instance="c",kind="node_replaced"}'
         values: '0x4 1x40'
     promql_expr_test:
@@ -270,6 +272,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="LetheClockWrong",severity="warning"}', value: 1}
           - {labels: '{alertname="LetheDataDamaged",severity="warning"}', value: 1}
+          - {labels: '{alertname="LetheDeletesLag",severity="warning"}', value: 1}
           - {labels: '{alertname="LetheNodeReplaced",severity="warning"}', value: 1}
           - {labels: '{alertname="LetheOtherCluster",severity="critical"}', value: 1}
           - {labels: '{alertname="LetheStaleCredentials",severity="warning"}', value: 1}

@@ -26,7 +26,7 @@ def restart_at(node, seconds):
 
 
 def confirm_clock(node):
-    """After a jump of many days, a node removes nothing until an operator confirms the time."""
+    """After a jump of many days, a node would take days to catch up, unless an operator confirms the time."""
     wait_until(lambda: any(alarm["kind"] == "clock_jumped" for alarm in node.alarms()), PATIENCE, "an alarm")
     node.ask("POST", "/v1/alarms/1-clock_jumped:clear", {}, expect=200)
 

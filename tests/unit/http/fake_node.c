@@ -903,6 +903,11 @@ uint64_t node_trusted_ms(const struct node *node)
     return node_time_ms(node);
 }
 
+struct hiding node_hiding(const struct node *node)
+{
+    return (struct hiding){.now_ms = node_time_ms(node)};
+}
+
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms)
 {
     return node_time_ms(node) - age_ms;

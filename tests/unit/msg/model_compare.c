@@ -139,7 +139,7 @@ static void compare_pages(const struct model_channel *channel, struct rig *rig, 
 static void compare_figures(const struct model_channel *channel, struct rig *rig)
 {
     struct msg_channel got;
-    ck_assert_ok(msg_get_channel(rig->msg, channel_of(channel->name), &rig->arena, &got, why));
+    ck_assert_ok(msg_get_channel(rig->msg, channel_of(channel->name), (struct hiding){0}, &rig->arena, &got, why));
     uint64_t visible = 0, bytes = 0;
     for (uint64_t i = 0; i < channel->last_seq; i++) {
         visible += !channel->messages[i].deleted;
@@ -168,8 +168,8 @@ static void compare_singles(const struct model *model, const struct model_channe
         uint64_t seq = seqs[i] = rng_below(rng, channel->last_seq + 2);
         struct msg_message got;
         uint64_t delete_index = 0;
-        enum err err =
-            msg_get_message(rig->msg, channel_of(channel->name), seq, &rig->arena, &got, &delete_index, NULL, NULL);
+        enum err err = msg_get_message(rig->msg, channel_of(channel->name), seq, (struct hiding){0}, &rig->arena, &got,
+                                       &delete_index, NULL, NULL);
         if (seq == 0 || seq > channel->last_seq) {
             ck_assert_int_eq(err, ERR_SEQ_NOT_FOUND);
             continue;

@@ -208,7 +208,8 @@ START_TEST(a_deleted_seq_leads_to_the_first_record_that_has_it)
 
     for (uint64_t seq = 1; seq <= MESSAGES; seq++) {
         uint64_t index = 0;
-        enum err err = msg_get_message(rig.msg, channel_of("room"), seq, &rig.arena, NULL, &index, NULL, NULL);
+        enum err err =
+            msg_get_message(rig.msg, channel_of("room"), seq, (struct hiding){0}, &rig.arena, NULL, &index, NULL, NULL);
         ck_assert_int_eq(err, ERR_SEQ_DELETED);
         ck_assert_uint_eq(index, first_delete[seq]);
     }

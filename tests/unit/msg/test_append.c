@@ -122,7 +122,7 @@ START_TEST(a_refused_send_creates_no_channel)
 
     struct msg_channel channel;
     rig_flush(&rig);
-    ck_assert_ok(msg_get_channel(rig.msg, channel_of("room"), &rig.arena, &channel, why));
+    ck_assert_ok(msg_get_channel(rig.msg, channel_of("room"), (struct hiding){0}, &rig.arena, &channel, why));
     ck_assert_int_eq(result.err, ERR_SEQ_MISMATCH);
     ck_assert_uint_eq(channel.last_seq, 0);
     ck_assert_uint_eq(channel.created_ms, 0);

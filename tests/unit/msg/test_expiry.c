@@ -490,6 +490,103 @@ START_TEST(lifting_a_hold_counts_each_message_once)
 }
 END_TEST
 
+/* The messages 1, 3, 4 and 6 are hidden, and each has one byte. So no limit of 2 may take message 2, unless 7 comes. */
+START_TEST(hidden_messages_push_no_other_out)
+{
+    static const uint32_t ttls[] = {SHORT_TTL_S, NO_TTL, SHORT_TTL_S, SHORT_TTL_S, NO_TTL, SHORT_TTL_S};
+    static const struct retention limits[] = {{.max_messages = 2}, {.max_bytes = 2}};
+    const struct hiding hiding = {AFTER_SHORT_TTL_MS, .deletes_lag = true};
+    for (size_t round = 0; round < ARRAY_LEN(limits); round++) {
+        struct rig rig;
+        begin(&rig);
+        ck_assert(set_rule(&rig, 1, limits[round]));
+        for (size_t i = 0; i < ARRAY_LEN(ttls); i++)
+            send_with_ttl(&rig, ttls[i]);
+
+        for (uint64_t shown = 2; shown <= 3; shown++, send_with_ttl(&rig, NO_TTL)) {
+            struct msg_delete_result kept;
+            const struct msg_delete_request keep = {channel_of("room"), MSG_DELETE_KEEP, .keep = 2, .hiding = hiding};
+            rig_flush(&rig);
+            ck_assert_ok(msg_preview_delete(rig.msg, &keep, &rig.arena, &kept, NULL, NULL));
+            ck_assert_uint_eq(kept.first_seq, shown == 2 ? 2 : 5);
+
+            const struct msg_expired_query query = {room_slot(), START_MS, .hiding = hiding,
+                                                    .channels = &(struct msg_due){.channel = channel_of("room")},
+                                                    .count = 1};
+            struct msg_expired found;
+            do {
+                rig_flush(&rig);
+                ck_assert_ok(msg_find_expired(rig.msg, &query, &rig.arena, &found, NULL));
+            } while (found.channels[0].commands_count > 0 && carry_out(&rig, found.channels[0]));
+            ck_assert_int_eq(read_room(&rig).first_seq > 2, shown == 3);
+            ck_assert_uint_le(read_room(&rig).first_seq, 5);
+        }
+        rig_close(&rig);
+    }
+}
+END_TEST
+
+/* The head remembers when the first message expires, and the slot shares its rules. */
+START_TEST(a_count_follows_new_ttls_and_rules)
+{
+    struct rig rig;
+    begin(&rig);
+    static const uint64_t counts[] = {1, 1, 0};
+    for (size_t step = 0; step < ARRAY_LEN(counts); step++) {
+        if (step < 2)
+            send_with_ttl(&rig, step == 0 ? LONG_TTL_S : SHORT_TTL_S);
+        else
+            ck_assert(set_rule(&rig, 1, (struct retention){.max_age_ms = LIMIT_MS}));
+        rig_flush(&rig);
+
+        struct msg_answer answer;
+        const struct msg_reader reader = {.channel = channel_of("room")};
+        const struct msg_query query = {.kind = MSG_QUERY_CHANGES,
+                                        .hiding = {.now_ms = AFTER_SHORT_TTL_MS},
+                                        .changes = {room_slot(), .history = 1, &reader, 1, .limit = 10}};
+        ck_assert_ok(msg_ask(rig.msg, &query, &rig.arena, &answer, NULL));
+        ck_assert_uint_eq(answer.changes.items[0].unread, counts[step]);
+        ck_assert_uint_eq(answer.changes.items[0].messages_count, counts[step]);
+    }
+    rig_close(&rig);
+}
+END_TEST
+
+static struct msg_change sync_room(struct rig *rig, struct msg_position position, struct hiding hiding)
+{
+    struct msg_answer answer;
+    const struct msg_reader reader = {.channel = channel_of("room"), msg_position_unpack(msg_position_pack(position))};
+    const struct msg_query query = {
+        .kind = MSG_QUERY_CHANGES, .hiding = hiding, .changes = {room_slot(), .history = 1, &reader, 1, .limit = 10}};
+    rig_flush(rig);
+    ck_assert_ok(msg_ask(rig->msg, &query, &rig->arena, &answer, NULL));
+    return answer.changes.items[0];
+}
+
+/* The second round has more seqs between the messages than the packed distances can hold. */
+START_TEST(a_reader_goes_back_only_if_hidden_messages_return)
+{
+    const struct hiding lagging = {AFTER_SHORT_TTL_MS, .deletes_lag = true};
+    for (int has_skipped = 0; has_skipped <= 1; has_skipped++) {
+        struct rig rig;
+        begin(&rig);
+        send_with_ttl(&rig, SHORT_TTL_S);
+        if (has_skipped)
+            rig_skip(&rig, channel_of("room"), UINT64_C(1) << 40);
+        send_with_ttl(&rig, NO_TTL);
+
+        struct msg_change first = sync_room(&rig, (struct msg_position){0}, lagging);
+        ck_assert_uint_eq(first.messages_count, 1);
+        ck_assert_uint_eq(msg_position_pack(first.next).seq, 0);
+        ck_assert(!sync_room(&rig, first.next, lagging).is_changed);
+        ck_assert_uint_eq(sync_room(&rig, first.next, (struct hiding){.now_ms = START_MS}).messages_count, 2);
+        ck_assert_uint_eq(sync_room(&rig, first.next, (struct hiding){.now_ms = AFTER_SHORT_TTL_MS}).messages_count,
+                          has_skipped);
+        rig_close(&rig);
+    }
+}
+END_TEST
+
 Suite *suite_expiry(void)
 {
     return UNIT_SUITE("expiry", 60, each_message_goes_at_its_own_ttl, a_damaged_ttl_does_not_keep_later_messages,
@@ -498,5 +595,6 @@ Suite *suite_expiry(void)
                       a_restored_channel_is_idle_from_the_restore_on, a_channel_is_not_idle_during_its_import,
                       a_look_that_leaves_work_says_so, a_look_that_stops_at_many_edits_says_so,
                       a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
-                      lifting_a_hold_counts_each_message_once);
+                      lifting_a_hold_counts_each_message_once, hidden_messages_push_no_other_out,
+                      a_count_follows_new_ttls_and_rules, a_reader_goes_back_only_if_hidden_messages_return);
 }

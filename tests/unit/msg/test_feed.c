@@ -87,7 +87,8 @@ static void delete_some(struct scene *scene)
     uint32_t channel = (uint32_t)rng_below(&scene->rng, CHANNELS);
     struct msg_channel found;
     rig_flush(&scene->rig);
-    ck_assert_ok(msg_get_channel(scene->rig.msg, channel_of(scene->names[channel]), &scene->rig.arena, &found, why));
+    ck_assert_ok(msg_get_channel(scene->rig.msg, channel_of(scene->names[channel]), (struct hiding){0},
+                                 &scene->rig.arena, &found, why));
     if (found.first_seq == 0)
         return;
     uint64_t seq = rng_between(&scene->rng, found.first_seq, found.last_seq);

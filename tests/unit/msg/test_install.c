@@ -160,8 +160,8 @@ static enum err try_read(struct rig *rig, uint64_t seq)
 {
     struct msg_message message;
     uint64_t delete_index, applied_index;
-    return msg_get_message(rig->msg, channel_of(ROOM), seq, &rig->arena, &message, &delete_index, &applied_index,
-                           &(struct why){0});
+    return msg_get_message(rig->msg, channel_of(ROOM), seq, (struct hiding){0}, &rig->arena, &message, &delete_index,
+                           &applied_index, &(struct why){0});
 }
 
 /* The example of ARCHITECTURE.md. Fails with LETHE_MUTANT=delta_without_deletes. */
@@ -175,7 +175,8 @@ START_TEST(missed_delete_of_100_to_200_leaves_899)
     catch_up_by_delta(&pair);
 
     struct msg_channel channel;
-    ck_assert_ok(msg_get_channel(pair.follower.msg, channel_of(ROOM), &pair.follower.arena, &channel, why));
+    ck_assert_ok(
+        msg_get_channel(pair.follower.msg, channel_of(ROOM), (struct hiding){0}, &pair.follower.arena, &channel, why));
     ck_assert_uint_eq(channel.message_count, 899);
     ck_assert_uint_eq(channel.last_seq, 1000);
 

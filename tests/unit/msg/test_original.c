@@ -108,7 +108,7 @@ static struct msg_channel room_of(struct rig *rig)
 {
     struct msg_channel ret;
     (void)rig_check(rig, the_slot());
-    ck_assert_ok(msg_get_channel(rig->msg, channel_of("room"), &rig->arena, &ret, why));
+    ck_assert_ok(msg_get_channel(rig->msg, channel_of("room"), (struct hiding){0}, &rig->arena, &ret, why));
     return ret;
 }
 

@@ -26,7 +26,7 @@ static const struct channel named = {.type = 9, .id = {(const uint8_t *)"room", 
 
 static const struct bytes names[] = {{(const uint8_t *)"number", 6}, {(const uint8_t *)"n", 1}};
 
-static const struct msg_reader readers[] = {{{9, {(const uint8_t *)"room", 4}}, {MANY, 2, 3, 4, 5, 6}, true, 7}};
+static const struct msg_reader readers[] = {{{9, {(const uint8_t *)"room", 4}}, {MANY, 2, 3, 4, 5, 6, {0}}, true, 7}};
 
 static const struct msg_query queries[] = {
     {.kind = MSG_QUERY_PAGE,

@@ -174,7 +174,7 @@ static double channel_us(struct rig *rig, const char *name)
     double begin = cpu_seconds();
     for (int i = 0; i < READS; i++) {
         struct msg_channel channel;
-        ck_assert_ok(msg_get_channel(rig->msg, channel_of(name), &rig->arena, &channel, why));
+        ck_assert_ok(msg_get_channel(rig->msg, channel_of(name), (struct hiding){0}, &rig->arena, &channel, why));
     }
     return cpu_us_since(begin) / READS;
 }

@@ -44,7 +44,7 @@ static void check_page(const struct msg_page *page)
 static void check_counts(struct msg *msg, struct arena *arena)
 {
     struct msg_channel channel;
-    ck_assert_ok(msg_get_channel(msg, channel_of(ROOM), arena, &channel, why));
+    ck_assert_ok(msg_get_channel(msg, channel_of(ROOM), (struct hiding){0}, arena, &channel, why));
     ck_assert_uint_eq(channel.deleted_count % BLOCK, 0);
     ck_assert_uint_eq(channel.message_count + channel.deleted_count, channel.last_seq);
 }

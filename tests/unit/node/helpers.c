@@ -235,7 +235,7 @@ uint32_t test_count(struct world *world, node_id id)
         struct msg_page page;
         arena_init(&arena);
         ck_assert_int_eq(test_page(world_node(world, id), &query, &arena, &page), OK);
-        count += page.messages_count;
+        count += page.messages_count + (uint32_t)page.hidden_count; /* so that it falls only with a delete */
         query.from_seq = page.next_seq;
         more = page.more;
         arena_done(&arena);

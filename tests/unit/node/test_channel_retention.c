@@ -350,84 +350,6 @@ START_TEST(an_idle_channel_keeps_its_name)
 }
 END_TEST
 
-/* Its background tasks do not run. */
-static void start_as_restored(struct world *world)
-{
-    struct store_batch *batch = store_batch_new(world->machines[1].store);
-    store_put_slot_value(batch, 0, STORE_SLOT_RESTORED, bytes_of_string("1"));
-    ck_assert_int_eq(store_write(world->machines[1].store, batch, true, NULL), OK);
-    store_batch_free(batch);
-    world_stop(world, 1);
-    test_start(world, 1);
-    world->machines[1].is_background_stalled = true;
-}
-
-START_TEST(a_restored_slot_is_read_when_nothing_is_due)
-{
-    struct world *world = test_world(1, NULL);
-    world->machines[1].is_background_stalled = true;
-    set_rule(world, 1, (struct retention){.max_age_ms = 1000});
-    (void)test_send(world, 1, "x");
-    world_run(world, 3000);
-    start_as_restored(world);
-    ck_assert_uint_eq(world_elect(world, 0), 1);
-    struct test_call call;
-    ck_assert_int_eq(test_call_read(world, 1, &call, 0, NODE_LOCAL, 0, 20000), OK);
-    world_run(world, 5000);
-    ck_assert(!call.is_done);
-    ck_assert_uint_eq(test_count(world, 1), 1);
-    world->machines[1].is_background_stalled = false;
-    test_wait(world, &call, 5000);
-    ck_assert(call.is_done && call.call.err == OK);
-    ck_assert_uint_eq(test_count(world, 1), 0);
-    test_call_done(&call);
-    world_free(world);
-}
-END_TEST
-
-/* Until its cluster begins, a slot has no voter. That must not be taken for a slot that another voter may lead. */
-START_TEST(a_restored_slot_waits_for_expiry_until_its_cluster_begins)
-{
-    struct world_options options;
-    world_options_init(&options, /* nodes */ 2, /* seed */ 7);
-    options.has_handshakes = true;
-    struct world *world = world_new(&options);
-    test_start(world, 1);
-    start_as_restored(world);
-    struct node *node = world_node(world, 1);
-
-    world_run(world, MINUTE_MS);
-    ck_assert_uint_eq(node_history(node), 0);
-    ck_assert(node_group(node, 0)->awaits_expiry_after_restore);
-
-    test_start(world, 2);
-    world_run(world, MINUTE_MS);
-    ck_assert_uint_ne(node_history(node), 0);
-    ck_assert(!node_group(node, 0)->awaits_expiry_after_restore);
-    world_free(world);
-}
-END_TEST
-
-START_TEST(sends_do_not_keep_a_restored_slot_from_being_read)
-{
-    struct world *world = test_world(1, NULL);
-    set_rule(world, 1, (struct retention){.max_messages = 1});
-    start_as_restored(world);
-    ck_assert_uint_eq(world_elect(world, 0), 1);
-    struct test_call call;
-    ck_assert_int_eq(test_call_read(world, 1, &call, 0, NODE_LOCAL, 0, 60000), OK);
-    for (int i = 0; i < 10 && !call.is_done; i++) { /* after each step, the channel is due again */
-        send_to(world, 1, "c", 2);
-        world_run(world, 2000);
-        (void)machine_background(&world->machines[1]);
-    }
-    ck_assert(call.is_done && call.call.err == OK);
-    test_call_done(&call);
-    world->machines[1].is_background_stalled = false;
-    world_free(world);
-}
-END_TEST
-
 static void send_with_ttl(struct world *world, uint32_t count, uint32_t ttl_s)
 {
     static struct message_body messages[2000];
@@ -617,15 +539,13 @@ END_TEST
 
 Suite *suite_retention(void)
 {
-    return UNIT_SUITE(
-        "retention", 120, a_channel_keeps_its_newest_messages, a_channel_keeps_messages_up_to_a_size,
-        a_channel_keeps_messages_up_to_an_age, a_clock_that_jumps_deletes_nothing, many_channels_expire_within_seconds,
-        damaged_channels_do_not_stop_the_expiry_of_others,
-        other_deletes_void_an_expiry_only_if_it_would_delete_too_much,
-        a_damaged_channel_row_does_not_stop_the_expiry_of_others, channels_cost_nothing_until_they_are_due,
-        an_idle_channel_keeps_its_name, a_restored_slot_is_read_when_nothing_is_due, late_expiry_is_overdue,
-        sends_do_not_keep_a_restored_slot_from_being_read, a_busy_channel_has_one_delete_a_second,
-        a_backlog_in_one_channel_is_overdue, the_loop_does_not_pass_removed_delete_records,
-        retention_with_a_full_delete_log_is_not_logged, scans_find_the_channels_that_do_not_fit_into_the_schedule,
-        a_restored_slot_waits_for_expiry_until_its_cluster_begins);
+    return UNIT_SUITE("retention", 120, a_channel_keeps_its_newest_messages, a_channel_keeps_messages_up_to_a_size,
+                      a_channel_keeps_messages_up_to_an_age, a_clock_that_jumps_deletes_nothing,
+                      many_channels_expire_within_seconds, damaged_channels_do_not_stop_the_expiry_of_others,
+                      other_deletes_void_an_expiry_only_if_it_would_delete_too_much,
+                      a_damaged_channel_row_does_not_stop_the_expiry_of_others,
+                      channels_cost_nothing_until_they_are_due, an_idle_channel_keeps_its_name, late_expiry_is_overdue,
+                      a_busy_channel_has_one_delete_a_second, a_backlog_in_one_channel_is_overdue,
+                      the_loop_does_not_pass_removed_delete_records, retention_with_a_full_delete_log_is_not_logged,
+                      scans_find_the_channels_that_do_not_fit_into_the_schedule);
 }

@@ -1379,9 +1379,9 @@ static bool is_clock_of_first(const struct parcel *parcel, void *arg)
     return parcel->kind == PARCEL_CLOCK && parcel->from == 1;
 }
 
-/* All clocks are a month ahead. The new nodes meet each other first, and get the member table before the trusted
+/* All clocks are a month ahead. The new nodes meet each other first, and get the member table before the expiry
  * time. */
-START_TEST(new_nodes_do_not_release_the_brake)
+START_TEST(new_nodes_learn_the_expiry_time)
 {
     struct world *world = member_world(3, 1, 1);
     world_run(world, 2000);
@@ -1402,11 +1402,11 @@ START_TEST(new_nodes_do_not_release_the_brake)
     world_drop_if(world, NULL, NULL);
     world_run(world, 30000);
     for (node_id id = 1; id <= 3; id++)
-        ck_assert_uint_eq(node_ago_ms(world_node(world, id), 0), 0);
+        ck_assert_uint_lt(node_ago_ms(world_node(world, id), 0), world_true_ms(world) + 3600000);
     ck_assert_int_eq(node_clear_alarm(world_node(world, 3), NODE_ALARM_CLOCK_JUMPED, NULL), OK);
     world_run(world, 5000);
     for (node_id id = 1; id <= 3; id++)
-        ck_assert_uint_ne(node_ago_ms(world_node(world, id), 0), 0);
+        ck_assert(!node_hiding(world_node(world, id)).deletes_lag);
     world_free(world);
 }
 END_TEST
@@ -1636,7 +1636,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, slots_that_wait_for_a_node_do_not_delay_others);
     tcase_add_test(tcase, a_new_node_that_is_down_does_not_delay_another);
     tcase_add_test(tcase, the_stored_table_tells_whether_a_node_has_peers);
-    tcase_add_test(tcase, new_nodes_do_not_release_the_brake);
+    tcase_add_test(tcase, new_nodes_learn_the_expiry_time);
     tcase_add_test(tcase, the_time_needs_no_node_that_never_connected);
     tcase_add_test(tcase, a_member_can_be_removed_without_a_time);
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);

@@ -518,7 +518,7 @@ static const struct msg_message *find_seq(const struct msg_page *page, uint64_t 
 static struct msg_channel figures_of(struct run *run, const struct state *state, struct channel channel)
 {
     struct msg_channel ret;
-    ck_assert_ok(msg_get_channel(state->msg, channel, &run->arena, &ret, why));
+    ck_assert_ok(msg_get_channel(state->msg, channel, (struct hiding){0}, &run->arena, &ret, why));
     return ret;
 }
 

@@ -122,7 +122,9 @@ def with_change(copy: Copy, change: Json) -> Copy:
     for one in without_ranges(copy["messages"], change["deleted"]):
         edit = edited.get(one["message_seq"], one)
         messages.append(edit if edit["version"] > one["version"] else one)  # a page can be newer than this reply
-    messages += map(copied, change["messages"])
+    # After a wrong clock, a sync goes back to the messages that it has left out.
+    by_seq = {one["message_seq"]: one for one in [*messages, *map(copied, change["messages"])]}
+    messages = [by_seq[seq] for seq in sorted(by_seq) if seq >= copy["first_seq"]]
     return without_oldest(altered(copy, messages=messages, position=change["position"]))
 
 

@@ -102,7 +102,10 @@ export function withChange(copy: Copy, change: Json): Copy {
     const edit = edited.get(one.message_seq) ?? one;
     return edit.version > one.version ? edit : one; // a page can be newer than this reply
   });
-  const messages = kept.concat(change.messages.map(copied));
+  // After a wrong clock, a sync goes back to the messages that it has left out.
+  const bySeq = new Map(kept.concat(change.messages.map(copied)).map((one) => [one.message_seq, one]));
+  const messages = [...bySeq.values()].filter((one) => one.message_seq >= copy.first_seq);
+  messages.sort((a, b) => a.message_seq - b.message_seq);
   return withoutOldest({ ...copy, messages, position: change.position });
 }
 
