@@ -45,6 +45,16 @@ enum erasure_state erasure_state_of(const struct erasure *item)
     return item->is_outdated ? ERASURE_OUTDATED : ERASURE_CLOSED;
 }
 
+bool erasure_was_never_closed(struct request *req, const struct erasure_set *set, const struct erasure *item)
+{
+    uint64_t lagging = item->lagging_consumers[0] | item->lagging_consumers[1];
+    bool ret = !item->is_purged ||
+               (item->is_unsaved && outside_has_backup(&set->consumers.outside, node_history(http_node(req->http))));
+    for (uint32_t i = 0; i < set->consumers.count; i++)
+        ret |= (lagging >> i & 1) != 0 && set->consumers.items[i].created_ms <= item->ended_ms;
+    return ret && set->unknown == NULL;
+}
+
 void erasures_note_unknown(struct request *req, struct erasure_set *set, const char *reason)
 {
     if (set->unknown == NULL && reason != NULL)

@@ -76,6 +76,9 @@ struct erasure_set {
 enum erasure_state erasure_state_of(const struct erasure *item);
 /* Whether nothing but consumers may be missing. A certificate does not wait for those. */
 bool erasure_is_certifiable(const struct erasure *item);
+/* Whether something proves that the erasure has been open since it began. A closed one looks open too while a slot cannot
+ * be read, and after a restore, a new schedule of backups or a new consumer. */
+bool erasure_was_never_closed(struct request *req, const struct erasure_set *set, const struct erasure *item);
 
 /* These three are steps of a request, in this order, and may be repeated. Each runs `next` with the caller's
  * req->state. A failure does not end the request, but sets set->unknown. */

@@ -218,8 +218,7 @@ static void on_jobs_read(struct request *req)
         return;
     }
 
-    /* An old erasure also looks open while something cannot be read. */
-    state->is_callers_own |= now == ERASURE_OPEN && state->set.unknown == NULL;
+    state->is_callers_own |= now == ERASURE_OPEN && erasure_was_never_closed(req, &state->set, erasure);
     if (now == ERASURE_OPEN && look_again(req, state->pause_ms))
         state->pause_ms = MIN(state->pause_ms * 3 / 2, (uint64_t)LONGEST_PAUSE_MS);
     else if (erasure_is_certifiable(erasure))

@@ -106,6 +106,12 @@ def test_an_old_salt_is_no_success_for_a_new_request():
             equal((found["state"], found["resume"], found["newer_message_count"]), ("outdated", False, 1))
             equal(erase(client, body, "resume=true")["state"], "closed")
 
+        # A later consumer or schedule makes it wait again, but no more the caller's own.
+        client.ask("PUT", "/v1/consumers/search", {"channel_type": 2}, expect=200)
+        equal([erase(client, body, "wait=1ms")[name] for name in ("state", "resume")], ["open", False])
+        equal(lethectl(daemon, "lethectl backup start-schedule 7")[0], 0)
+        equal([erase(client, body, "wait=1ms")[name] for name in ("state", "resume")], ["open", False])
+
 
 def test_a_new_account_during_the_wait_is_a_notice():
     with Daemon("--cluster-slot-count", "2") as daemon:
