@@ -29,6 +29,29 @@ static void drop_ranges_through(struct delete_parts *parts, uint64_t through_seq
         parts->remaining->start = through_seq + 1;
 }
 
+/* Removes the seqs above last_seq from ascending ranges. */
+static void cut_ranges(struct range *ranges, uint32_t *count, uint64_t last_seq)
+{
+    while (*count > 0 && ranges[*count - 1].start > last_seq)
+        --*count;
+    if (*count > 0)
+        ranges[*count - 1].end = MIN(ranges[*count - 1].end, last_seq);
+}
+
+/* Ends open ranges where the first command has ended them. If that has failed, nobody knows where, and a retry must
+ * name only seqs that were read. */
+static void fix_end(struct request *req, struct delete_parts *parts)
+{
+    bool is_applied = req->call.err == OK && req->call.result->deleted.ranges_count > 0;
+    cut_ranges(parts->remaining, &parts->remaining_count,
+               is_applied ? req->call.result->deleted.last_seq : parts->read_last_seq);
+    parts->read_last_seq = 0;
+
+    size_t size = parts->remaining_count * sizeof(*parts->ranges);
+    parts->ranges = memcpy(arena_alloc(&req->arena, size), parts->remaining, size);
+    parts->ranges_count = parts->remaining_count;
+}
+
 static void add_log_index(struct request *req, struct delete_parts *parts, uint64_t log_index)
 {
     if (parts->log_indexes_count == parts->log_indexes_capacity)
@@ -43,6 +66,8 @@ static void part_done(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
     struct msg_result *result = req->call.result;
+    if (parts->read_last_seq != 0)
+        fix_end(req, parts);
 
     /* In the delete log, the records of one delete form a chain: each has the log index of the previous one. If this
      * part has written a record, remember its index for the next part. */

@@ -16,6 +16,9 @@ struct delete_parts {
     /* The ranges were not compared with the channel's last seq, and fit into one command. If one ends above that seq,
      * nothing is deleted, and the result has ERR_END_BEYOND_LAST. */
     bool is_unchecked;
+    /* Not 0: the ranges may end above this seq, which was the channel's last when it was read. The first command finds
+     * the real end, so that no send comes between the two. No later command, and no reply, names a higher seq. */
+    uint64_t read_last_seq;
 
     /* delete_parts_send sets all the following fields. */
     struct range *remaining; /* the ranges that are not known to be deleted yet */

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """All forms of deletes, their replies and their results."""
+import concurrent.futures
 import itertools
 import json
 import os
@@ -8,7 +9,7 @@ import re
 import subprocess
 import time
 
-from tests.lib import LETHE_BENCH, Daemon, Failure, check, equal, spans, wait_job, wait_until
+from tests.lib import LETHE_BENCH, PATIENCE, Daemon, Failure, check, equal, spans, wait_job, wait_until
 
 from .lib import Client, path_of, seconds_ago, seqs
 
@@ -521,3 +522,29 @@ def test_metrics_of_unpurged_deletes(_daemon):
             ]
             client.get(f"/v1/deletes/{gone}?wait_for=purged&wait=40s", expect=200)
         equal(expect(deletes=0, messages=0, bytes=0), 0)
+
+
+def test_no_conditional_send_survives_a_delete_to_the_end(daemon):
+    """A send that comes first is deleted, and one that comes later is refused."""
+    client = Client(daemon, record=False)
+
+    def write(path, etag):
+        writer = Client(daemon, record=False)
+        end = time.monotonic() + PATIENCE
+        while time.monotonic() < end:
+            reply = writer.post(path, {"payload": "answer"}, {"If-Match": etag})
+            if reply.status != 201:
+                return reply.status
+            etag = reply.headers["etag"]
+        return None
+
+    forms = {"keep": 0}, {"since": "-1h"}, {"start_seq": 1, "end_seq": 10**9, "clamp": True}
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        for number, form in enumerate(forms * 10):
+            channel = (2, f"to-the-end-{number}")
+            path = path_of(channel) + "/messages"
+            writing = pool.submit(write, path, client.post(path, {"payload": "question"}, expect=201).headers["etag"])
+            wait_until(lambda: client.get(path_of(channel)).json["last_seq"] > 3, PATIENCE, "the writer has begun")
+            deleted = client.post(path_of(channel) + "/deletes", form, expect=200).json
+            equal((writing.result(), client.page(channel)["messages"]), (412, []), form)
+            equal(deleted["ranges"], [{"start_seq": 1, "end_seq": client.page(channel)["last_seq"]}])

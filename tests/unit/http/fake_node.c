@@ -256,6 +256,9 @@ static void delete_(struct node *node, struct command_delete *command, uint16_t 
             node->fails[NODE_CALL_COMMAND] = ERR_QUEUE_FULL;
     }
     struct fake_channel *channel = get_or_make(node, command->channel);
+    struct range *last = (struct range *)&command->ranges[command->ranges_count - 1];
+    if ((flags & COMMAND_CLAMP) != 0 && last->start <= channel->count)
+        last->end = MIN(last->end, channel->count);
     for (uint32_t i = 0; i < command->ranges_count; i++) {
         if (command->ranges[i].end > channel->count || node->forgets) {
             result->deleted.err = (flags & COMMAND_CLAMP) != 0 ? OK : ERR_END_BEYOND_LAST;
