@@ -62,8 +62,10 @@ func (c *Client) StreamAnswer(
 }
 
 // run only collects the text. Another goroutine writes it, and so goes on while the source is silent.
-func (w *writer) run(ctx context.Context, pieces iter.Seq2[string, error], payload func(string) Payload) (Sent, error) {
-	ctx, stop := w.client.untilClosed(ctx)
+func (w *writer) run(
+	caller context.Context, pieces iter.Seq2[string, error], payload func(string) Payload,
+) (Sent, error) {
+	ctx, stop := w.client.untilClosed(caller)
 	defer stop()
 	work, cancel := withGrace(ctx)
 	defer cancel()
@@ -87,6 +89,9 @@ func (w *writer) run(ctx context.Context, pieces iter.Seq2[string, error], paylo
 	defer finish() // also after a panic of the source
 
 	isWhole, err := w.text.collect(pieces, done)
+	if caller.Err() != nil {
+		<-ctx.Done() // a derived context ends a moment later
+	}
 	if isWhole && ctx.Err() == nil { // a source may end silently with the context
 		final <- payload(w.text.String())
 	}

@@ -346,6 +346,15 @@ func TestACharacterInSeveralPieces(t *testing.T) {
 	}
 }
 
+// A slowParent tells the contexts that are derived from it late that it has ended, as one with many children does.
+type slowParent struct{ context.Context }
+
+func (slowParent) Value(any) any { return nil }
+
+func (p slowParent) AfterFunc(f func()) func() bool {
+	return context.AfterFunc(p.Context, func() { time.AfterFunc(200*time.Millisecond, f) })
+}
+
 // A source may end without an error when its context ends. Its half of an answer must not be stored.
 func TestAnAnswerWhoseContextEnds(t *testing.T) {
 	c, channel := atNode(t)
@@ -356,7 +365,7 @@ func TestAnAnswerWhoseContextEnds(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	answer := Answer{Channel: channel, QuestionSeq: question.Seq, FromUID: "bot"}
-	_, err = c.StreamAnswer(ctx, answer, func(yield func(string, error) bool) {
+	_, err = c.StreamAnswer(slowParent{ctx}, answer, func(yield func(string, error) bool) {
 		yield("half", nil)
 		for event, err := range c.FollowAnswer(answer, nil).All(ctx) {
 			if err != nil || event.Text == "half" {
