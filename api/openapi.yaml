@@ -4246,6 +4246,10 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/SeqRange'
+        expired_count:
+          type: integer
+          format: int64
+          description: the messages in `deleted` that have expired, but are not deleted yet. Only present if there are some.
         damaged:
           type: array
           description: >-
@@ -4367,6 +4371,11 @@ components:
           type: integer
           format: int64
           description: The number of messages after `read_seq` that are not deleted. A number below 1,000 is always exact.
+        may_repeat:
+          type: boolean
+          description: >-
+            Present and true if expired messages were left out that are not deleted yet, and may return. If they do, a later
+            sync sends them, and the messages after them again.
         unread_is_lower_bound:
           type: boolean
           description: >-

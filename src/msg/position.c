@@ -30,14 +30,17 @@ struct msg_position msg_position_pack(struct msg_position position)
 
 struct msg_position msg_position_unpack(struct msg_position position)
 {
+    const struct msg_position given = position;
     uint64_t packed = position.scan_seq, before_seq = position.seq;
     if (position.scan_index != 0 || packed <= before_seq || before_seq >= HAS_DISTANCES)
         return position;
 
     bool has_distances = packed >= HAS_DISTANCES;
     uint64_t last_seq = has_distances ? before_seq + (packed >> DISTANCE_BITS & DISTANCE_MAX) : packed;
-    position.hidden = (struct range){before_seq + 1, MAX(last_seq, before_seq + 1)};
+    position.hidden = (struct range){before_seq + 1, last_seq};
     position.seq = last_seq + (has_distances ? packed & DISTANCE_MAX : 0);
     position.scan_seq = 0;
-    return position;
+
+    /* Any other value is taken for a scan, which begins again. */
+    return msg_position_pack(position).scan_seq == packed ? position : given;
 }

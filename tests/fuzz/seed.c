@@ -289,7 +289,7 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
             value, key, 3,
             &(struct row_message){message_id_of(3, 70, 2),
                                   1234567,
-                                  {text, text, text, text, "0123456789abcde", PAYLOAD_UTF8, {1, 0, 1}, 3, 60, 1, 5},
+                                  {text, text, text, text, "0123456789abcde", PAYLOAD_UTF8, {1, 0, 1}, 3, 60, 1, 5, 4},
                                   totals,
                                   {8, totals}});
         break;
@@ -483,7 +483,7 @@ static void put_asked(struct buf *body, const struct node_call *call)
     buf_put_u8(body, CALL_COMMAND);
     if (call->kind == NODE_CALL_READ) {
         body->data[0] = CALL_QUERY;
-        query_encode_request(body, call);
+        query_encode_request(body, call, /* has_level_3 */ true);
     } else if (call->kind == NODE_CALL_COMMAND) {
         buf_append_bytes(body, blob_bytes(call->command));
     } else {

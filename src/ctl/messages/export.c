@@ -30,7 +30,7 @@ struct export
     struct buf pending;      /* not yet written */
     struct client_progress progress;
     struct buf path, line;
-    uint64_t message_count, damaged_count;
+    uint64_t message_count, damaged_count, expired_count;
     uint64_t held_channel_count; /* how many of the listed channels are under a legal hold */
     struct export_group group;   /* the listed channels that are not written yet */
     /* The channel that is being exported: */
@@ -219,6 +219,8 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         if (export->to_seq == 0 || export->to_seq > last_seq)
             export->to_seq = last_seq;
 
+        export->expired_count += client_json_u64(page, "expired_count", 0);
+
         /* next_seq is the first seq after the page. */
         uint64_t next_seq = ctl_each_seq(page, from_seq, write_item, export);
         has_next_page = client_json_bool(page, "more", false);
@@ -347,6 +349,9 @@ static int close_output(struct export *export, int code)
     buf_done(&export->pending);
     if (code == CTL_OK)
         client_progress_end(&export->progress, export->message_count);
+    if (code == CTL_OK && export->expired_count > 0)
+        ctl_notice("left out %s whose time is over, although the server has not deleted them yet",
+                   client_plural(export->expired_count, "message").text);
     buf_done(&export->path);
     buf_done(&export->line);
     return code;
@@ -422,6 +427,7 @@ static int handle_stream_line(struct export_download *stream, struct bytes line)
     const char *cursor = client_json_text(root, "cursor", NULL);
     if (client_json_bool(root, "done", false)) {
         stream->has_final_line = true;
+        stream->export.expired_count = client_json_u64(root, "expired_count", 0);
         stream->reported_count = client_json_u64(root, "message_count", 0);
         json_t *totals = NULL;
         if (jtree_parse(line, &totals, &why) == OK)

@@ -74,10 +74,12 @@ static bool is_same_channel(const json_t *listed, const struct jvalue *synced)
 }
 
 /* While the last seq stays, a channel can only lose messages. So with as many as were listed, none is missing for
- * another reason than a delete, such as damage or the size of the reply. An item with an error has no last seq. */
+ * another reason than a delete, such as damage or the size of the reply. An item with an error has no last seq.
+ * Only pages count the expired messages that they leave out. */
 static bool is_whole(const json_t *listed, const struct jvalue *synced)
 {
-    return client_json_u64(synced, "last_seq", UINT64_MAX) == jtree_get_u64(listed, "last_seq", 0) &&
+    return !client_json_bool(synced, "may_repeat", false) &&
+           client_json_u64(synced, "last_seq", UINT64_MAX) == jtree_get_u64(listed, "last_seq", 0) &&
            client_json_count(client_json_find(synced, "messages")) ==
                jtree_get_u64(listed, "message_count", UINT64_MAX);
 }

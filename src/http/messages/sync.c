@@ -298,6 +298,8 @@ static void write_change(struct buf *out, struct channel channel, const struct m
     jwrite_member_u64(out, "unread_count", change->unread);
     if (change->unread_is_lower_bound)
         jwrite_member_bool(out, "unread_is_lower_bound", true);
+    if (change->next.hidden.start != 0)
+        jwrite_member_bool(out, "may_repeat", true);
 
     delete_reply_write_ranges(out, "deleted", change->deleted, change->deleted_count);
     payload_write_messages(out, "edited", change->edited, change->edited_count);

@@ -24,6 +24,7 @@
 #include "wire/call.h"
 #include "wire/command.h"
 #include "wire/limits.h"
+#include "wire/level.h"
 
 enum {
     FORWARD_HOPS_MAX = 3,
@@ -81,7 +82,7 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
     enum call_kind kind = CALL_COMMAND;
     if (call->kind == NODE_CALL_READ) {
         kind = CALL_QUERY;
-        query_encode_request(group->node, &body, call);
+        query_encode_request(&body, call, node_level_is_reached(group->node, WIRE_LEVEL_3));
     } else if (!is_command) {
         kind = CALL_ADMIN;
         admin_encode_request(&body, call);

@@ -125,16 +125,15 @@ void query_forward_or_refuse(struct group *group, struct node_call *call)
         refuse_unready(group, call, ERR_UNREADY, "; no other member can be reached");
 }
 
-void query_encode_request(const struct node *node, struct buf *buf, const struct node_call *call)
+void query_encode_request(struct buf *buf, const struct node_call *call, bool has_level_3)
 {
     buf_put_u8(buf, (uint8_t)call->read.consistency);
     buf_put_varint(buf, call->read.min_index);
 
-    /* A selection is always the only query of its call. */
+    /* The routes send a selection as the only query of its call. */
     struct msg_query first = call->read.queries[0];
-    bool is_too_new =
-        first.kind == MSG_QUERY_SELECTED && first.selected.hides_expired && !node_level_is_reached(node, WIRE_LEVEL_3);
-    assert(!is_too_new || call->read.queries_count == 1);
+    bool is_too_new = call->read.queries_count == 1 && first.kind == MSG_QUERY_SELECTED &&
+                      first.selected.hides_expired && !has_level_3;
     if (is_too_new)
         first.selected.hides_expired = false;
     msg_encode_queries(buf, is_too_new ? &first : call->read.queries, call->read.queries_count);

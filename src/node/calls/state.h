@@ -112,7 +112,7 @@ void forward_leader_changed(struct group *group);
  * from the list that it is in, if any. */
 void query_forward_or_refuse(struct group *group, struct node_call *call);
 /* Appends the body of the request for a forwarded read. */
-void query_encode_request(const struct node *node, struct buf *buf, const struct node_call *call);
+void query_encode_request(struct buf *buf, const struct node_call *call, bool has_level_3);
 /* Handles the response to a forwarded read: ends the call, asks another member, or waits for the next leader. */
 void query_response(struct group *group, struct node_call *call, const struct call_response *response);
 /* Starts to carry out a read that the node `from` has forwarded, or refuses it. */

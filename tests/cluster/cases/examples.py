@@ -218,7 +218,7 @@ def with_a_ttl(node, copies):
     insist(node, "POST", "/v1/channels/2/brief/messages", body)
     example("search_index.py", copies.index, "update")
     example("offline_cache.py", copies.cache, "sync")
-    retry(lambda: insist(node, "GET", "/v1/channels/2/brief")["message_count"] == 1, 60, "the expiry")
+    retry(lambda: insist(node, "GET", "/v1/channels/2/brief/deletes?include_automatic=true")["deletes"], 60, "expiry")
 
 
 def with_an_own_authority(context):

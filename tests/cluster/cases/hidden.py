@@ -4,8 +4,9 @@ a node without a replica. When the clocks are corrected, nothing is lost, and th
 complete."""
 import http.client
 import json
+import subprocess
 
-from tests.lib import PATIENCE, equal, wait_until
+from tests.lib import LETHECTL, PATIENCE, equal, wait_until
 from tests.lib.context import expect
 from tests.lib.preload import Preload
 
@@ -77,6 +78,9 @@ def check_routes(node):
     equal((totals["message_count"], totals["expired_count"]), (2, 3))
     *exported, totals = lines(node, "POST", "/v1/messages:export", SELECTOR)
     equal((sorted(texts(exported)), totals["expired_count"]), (["held", *shown], 4))
+    for words in ("export", "--all"), ("messages", "export", "--channel-type", "2"):
+        done = subprocess.run([LETHECTL, "--server", node.address, *words], capture_output=True, text=True, check=True)
+        expect("secret" not in done.stdout and "left out 4 messages" in done.stderr, f"{words}: {done}")
     pull = {"channel_id": "room", "channel_type": 2, "start_message_seq": 0, "end_message_seq": 0, "limit": 9}
     equal(len(node.insist("POST", "/channel/messagesync", pull, expect=200).json["messages"]), 2)
     node.ask("POST", ROOM + "/deletes", {"before": "-1d"}, expect=503)

@@ -89,7 +89,7 @@ def single(context):
     expect(status == 503, f"a delete by age returned {status}")
     expect(count(node, "a") == 1, "the old message is shown")
     stays(lambda: first_seq() == 1, 2, "no message is deleted after the jump")
-    expect(served(node, "GET", "/v1/cluster")["health"]["healthy"], "the cluster is not healthy")
+    expect(served(node, "GET", "/v1/cluster?reports=true")["health"]["healthy"], "the cluster is not healthy")
     served(node, "POST", f"/v1/alarms/{node.id}-clock_jumped:clear", {})
     wait_until(lambda: first_seq() == 2, PATIENCE, "the old message is deleted")
     expect(not alarms(node), "an alarm stays")

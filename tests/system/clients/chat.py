@@ -385,7 +385,7 @@ def test_what_went_while_the_chat_was_down(operator, ann, eve):
         operator("PUT", f"/v1/channels/2/{kept}/retention", {"override_rules": True})
         for room in (expired, kept):
             operator("PUT", f"/v1/retention/{room}", {"channel_type": 2, "channel_prefix": room, "max_age": "1ms"})
-        retry(lambda: not operator("GET", messages_of(expired))["messages"], 60, "the expiry")
+        retry(lambda: not operator("GET", messages_of(expired))["first_seq"], 60, "the expiry")
     wait_until_confirmed(operator, f"/v1/deletes/{delete_id}")
     left = [filled(operator, room) for room in (single, cleared, expired, forgotten, kept)]
     equal(left, [{"4.1": 1}, {}, {}, {}, {"3.1": 1, "4.1": 1}])
