@@ -67,9 +67,7 @@ MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_que
 
 /* How far the copies outside the cluster have come in one slot. */
 struct copies_progress {
-    uint64_t released_index; /* outside_released_index */
-    struct consumer_progress *consumers;
-    uint32_t consumers_count;
+    uint64_t released_index;     /* outside_released_index */
     uint64_t doubtful_before_ms; /* an erasure from before this time counts as open anyway */
 };
 /* Finds the first erasure in (query->floor, query->max_index] that the copies have not passed: an ended job, or a

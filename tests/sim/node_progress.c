@@ -139,29 +139,6 @@ static bool may_serve_certificate(struct machine *machine, slot_id slot, raft_in
     return record->origin.erases || (msg_find_kept_job(machine->msg, &any_job, &job) == OK && job != 0);
 }
 
-/* Whether a consumer has not confirmed the last erasure of some slot, which is therefore open. */
-static bool has_unconfirmed_erasure(struct world *world)
-{
-    node_id leader = world_leader(world, /* slot */ 0);
-    if (leader == 0)
-        return false;
-
-    struct node *node = world_node(world, leader);
-    struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
-    bool ret = false;
-    bool is_read = node_ask(node, &(struct msg_query){.kind = MSG_QUERY_CONSUMERS}, &arena, &answer, NULL) == OK;
-    for (slot_id slot = 0; is_read && slot < world->slots; slot++) {
-        const struct witness_slot *at = &world->sim->witness->slots[slot];
-        for (uint32_t i = 0; at->erasures_count > 0 && i < answer.consumers.count; i++)
-            ret |= consumer_confirmed(&answer.consumers.items[i].stated, node_history(node), slot) <
-                   at->erasures[at->erasures_count - 1].log_index;
-    }
-    arena_done(&arena);
-    return ret;
-}
-
 /* Whether the first record of the delete log is older than its retention. One that a certificate can keep counts only
  * if its index is at most due_index. */
 static bool has_old_delete_record(struct machine *machine, slot_id slot, raft_index due_index)
@@ -199,7 +176,7 @@ bool keeps_old_delete_records(struct world *world, const raft_index due_to[WORLD
         struct node_slot view;
         if (!node_get_slot(machine->node, slot, &view) || !view.holds || machine_has_damage(machine, false))
             continue;
-        if (has_old_delete_record(machine, slot, has_unconfirmed_erasure(world) ? 0 : due_to[slot]))
+        if (has_old_delete_record(machine, slot, due_to[slot]))
             return late(why, "I54: node %llu keeps old delete records of slot %u", LLU(leader), slot);
     }
     return false;

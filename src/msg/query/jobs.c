@@ -196,21 +196,18 @@ struct job_page_search {
     enum err describe_err; /* the first error of describe_job */
 };
 
-/* Whether a delete in these channels concerns the consumer, who has not confirmed its log index. */
-static bool awaits_consumer(const struct consumer_progress *consumer, uint64_t index, const struct selection *channels)
-{
-    const struct selection filter = {.channel_type = consumer->channel_type,
-                                     .channel_prefix = consumer->channel_prefix};
-    return consumer->confirmed < index && consumer_is_concerned(filter, consumer->id, channels);
-}
-
 /* Whether the job is confirmed by all consumers of the query whose filters can match its channels. */
 static bool is_confirmed(const struct msg_jobs_query *query, const struct msg_delete_job *item)
 {
     const struct selection channels = msg_job_channels(item);
-    for (uint32_t i = 0; i < query->consumers_count; i++)
-        if (awaits_consumer(&query->consumers[i], msg_job_index_to_confirm(item), &channels))
+    for (uint32_t i = 0; i < query->consumers_count; i++) {
+        const struct consumer_progress *consumer = &query->consumers[i];
+        const struct selection filter = {.channel_type = consumer->channel_type,
+                                         .channel_prefix = consumer->channel_prefix};
+        if (consumer->confirmed < msg_job_index_to_confirm(item) &&
+            consumer_is_concerned(filter, consumer->id, &channels))
             return false;
+    }
     return true;
 }
 
@@ -731,7 +728,7 @@ enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, 
     return err;
 }
 
-/* The search of msg_find_open_erasure among the ended jobs. Their consumers are left to MSG_JOBS_AWAITED. */
+/* The search of msg_find_open_erasure among the ended jobs. */
 struct open_job {
     const struct copies_progress *copies;
     uint64_t max_index, found_index;
@@ -750,14 +747,8 @@ static bool stop_at_open_job(void *arg, const struct row_delete_job *row)
 
 static bool is_open_record(const struct copies_progress *copies, const struct row_delete_record *record)
 {
-    if (!record->origin.erases)
-        return false;
-
-    const struct selection channels = selection_of_record(record->channel, record->trace);
-    bool ret = record->log_index > copies->released_index || record->deleted_at_ms < copies->doubtful_before_ms;
-    for (uint32_t i = 0; !ret && i < copies->consumers_count; i++)
-        ret = awaits_consumer(&copies->consumers[i], record->log_index, &channels);
-    return ret;
+    return record->origin.erases &&
+           (record->log_index > copies->released_index || record->deleted_at_ms < copies->doubtful_before_ms);
 }
 
 enum err msg_find_open_erasure(struct msg *msg, const struct msg_awaited_query *query,

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Remembers how far the copies outside the cluster have come: the backups, the old data of a restore, and the
- * consumers. An erasure is open until all have passed it, and must stay for query_proven_keep_ms after that.
+/* Remembers how far the copies outside the cluster have come: the backups and the old data of a restore. An
+ * erasure is open until both have passed it, and must stay for query_proven_keep_ms after that.
+ *
+ * Consumers do not count. The certificate does not wait for them, and one tenant's dead consumer must not keep the
+ * delete log of all.
  *
  * No slot stores when an erasure was closed. So each node keeps *samples* of slot 0's record from that period, and
  * one from before it. An erasure stays while it is open in any sample. A node that has just started has no sample from
@@ -18,7 +21,7 @@ enum { STEPS = 7, SAMPLES_MAX = STEPS + 3, LONG_OVERDUE_MS = 3600 * 1000 };
 struct copies_sample {
     uint64_t time_ms;
     struct arena arena;
-    struct consumers consumers; /* in the arena */
+    struct consumers consumers; /* in the arena; only `outside` is used */
     bool lacks_signers;         /* some slot could get no certificate */
 };
 
@@ -71,38 +74,24 @@ void copies_add_sample(struct node *node, struct bytes encoded)
     copies->samples[copies->count++] = sample;
 }
 
-/* Adds a consumer to the list, or lowers what it has confirmed there. */
-static void add_consumer(struct copies_progress *ret, struct consumer_progress progress, struct arena *arena)
-{
-    for (uint32_t i = 0; i < ret->consumers_count; i++) {
-        if (ret->consumers[i].id == progress.id) {
-            ret->consumers[i].confirmed = MIN(ret->consumers[i].confirmed, progress.confirmed);
-            return;
-        }
-    }
-    if (ret->consumers_count < CONSUMERS_MAX) { /* otherwise it is one that has been removed */
-        progress.channel_prefix = arena_copy(arena, progress.channel_prefix);
-        ret->consumers[ret->consumers_count++] = progress;
-    }
-}
-
-void copies_get_progress(const struct node *node, slot_id slot, struct arena *arena, struct copies_progress *ret)
+struct copies_progress copies_get_progress(const struct node *node, slot_id slot)
 {
     const struct copies *copies = node->upkeep->copies;
-    *ret = (struct copies_progress){.released_index = copies->count == 0 ? 0 : UINT64_MAX,
-                                    .consumers = arena_alloc(arena, CONSUMERS_MAX * sizeof(*ret->consumers))};
+    struct copies_progress ret = {.released_index = copies->count == 0 ? 0 : UINT64_MAX};
 
     for (uint32_t at = copies->count; at-- > 0;) {
-        const struct consumers *consumers = &copies->samples[at]->consumers;
-        uint64_t released_index = outside_released_index(&consumers->outside, node_history(node), slot);
-        ret->released_index = copies->samples[at]->lacks_signers ? 0 : MIN(ret->released_index, released_index);
-        for (uint32_t i = 0; i < consumers->count; i++)
-            add_consumer(ret, consumer_progress_in(&consumers->items[i], node_history(node), slot), arena);
+        const struct copies_sample *sample = copies->samples[at];
+        uint64_t released_index = outside_released_index(&sample->consumers.outside, node_history(node), slot);
+        ret.released_index = sample->lacks_signers ? 0 : MIN(ret.released_index, released_index);
     }
 
-    bool has_copies = ret->released_index != UINT64_MAX || ret->consumers_count > 0;
-    if (has_copies && copies->count > 0 && copies->samples[0]->time_ms >= query_recent_proofs(node).first_ms)
-        ret->doubtful_before_ms = node_ago_ms(node, node->options.delete_log_retention_ms + LONG_OVERDUE_MS);
+    bool has_copies = ret.released_index != UINT64_MAX;
+    if (has_copies && copies->count > 0 && copies->samples[0]->time_ms >= query_recent_proofs(node).first_ms) {
+        /* By the cluster time: node_ago_ms lags after a long stop, and would find nothing overdue. */
+        uint64_t now_ms = node_time_ms(node);
+        ret.doubtful_before_ms = now_ms - MIN(now_ms, node->options.delete_log_retention_ms + LONG_OVERDUE_MS);
+    }
+    return ret;
 }
 
 struct copies *copies_new(void)

@@ -18,7 +18,7 @@
  *    audit trail and the certificates of another.
  * 3. keep_awaited: the floor of requested deletes stops before the first job or erasure that this slot *awaits*: its
  *    purge has no proof yet, or the proof is so new that its client may still fetch the certificate. After a node was
- *    down for long, even old ones are awaited. The same holds for an erasure that backups, old data or consumers
+ *    down for long, even old ones are awaited. The same holds for an erasure that backups or old data
  *    have not passed, or have passed only recently (copies.c).
  * 4. keep_for_other_slots: it also stops before the first job that another slot may await (job_poll.c), because the
  *    certificate of a job needs all slots.
@@ -338,9 +338,8 @@ static enum err keep_open(struct group *group, const struct bounds *bounds, stru
                                             .floor = plan->requested_floor_before,
                                             .max_index = plan->requested_floor_after,
                                             .no_records_through = MAX(bounds->front, plan->requested_floor_before)};
-    struct copies_progress copies;
+    const struct copies_progress copies = copies_get_progress(group->node, group->slot);
     raft_index open_index = 0;
-    copies_get_progress(group->node, group->slot, &group->node->scratch, &copies);
     enum err err = msg_find_open_erasure(group->node->msg, &query, &copies, &open_index);
     if (err == OK && open_index != 0) {
         plan->awaited = (struct msg_awaited){.index = open_index, .is_proven = true};

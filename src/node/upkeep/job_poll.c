@@ -58,7 +58,6 @@ struct job_poll {
     bool is_answered, has_more;
     uint64_t asked_ms;
     struct msg_query query;
-    struct arena query_arena;
     struct node_call call;
     struct node_background_task background;
 };
@@ -170,15 +169,11 @@ static void ask_slot(struct job_poll *poll)
 {
     struct node *node = poll->node;
 
-    struct copies_progress copies;
-    arena_clear(&poll->query_arena);
-    copies_get_progress(node, poll->asked_slot, &poll->query_arena, &copies);
+    const struct copies_progress copies = copies_get_progress(node, poll->asked_slot);
     poll->query = (struct msg_query){
         .kind = MSG_QUERY_DELETE_JOBS,
         .jobs = {.slot = poll->asked_slot,
                  .list = MSG_JOBS_AWAITED,
-                 .consumers = copies.consumers,
-                 .consumers_count = copies.consumers_count,
                  .has_released_index = copies.released_index != UINT64_MAX && node_level_is_reached(node, WIRE_LEVEL_2),
                  .released_index = copies.released_index,
                  .below = poll->next_page}};
@@ -253,7 +248,6 @@ struct job_poll *job_poll_new(uint32_t slots)
 {
     struct job_poll *poll = alloc_zero(sizeof(*poll));
     poll->slots = alloc_array(slots, sizeof(*poll->slots));
-    arena_init(&poll->query_arena);
     return poll;
 }
 
@@ -262,7 +256,6 @@ void job_poll_free(struct job_poll *poll)
     assert(!poll->is_reading);
     map_free(poll->awaited, NULL);
     map_free(poll->awaited_so_far, NULL);
-    arena_done(&poll->query_arena);
     free(poll->slots);
     free(poll);
 }

@@ -114,9 +114,8 @@ void consumer_lag_offer(const struct node *node, struct node_metrics *ret);
 struct copies *copies_new(void);
 void copies_free(struct copies *copies);
 void copies_add_sample(struct node *node, struct bytes encoded); /* slot 0's record now, from consumers_fields */
-/* Finds what the copies had passed in the slot so long ago that a client has had time to fetch the certificate. The
- * result is in arena. */
-void copies_get_progress(const struct node *node, slot_id slot, struct arena *arena, struct copies_progress *ret);
+/* Finds what the copies had passed in the slot so long ago that a client has had time to fetch the certificate. */
+struct copies_progress copies_get_progress(const struct node *node, slot_id slot);
 
 struct sender_sweep *sender_sweep_new(uint32_t slots);
 void sender_sweep_free(struct sender_sweep *sweep); /* no background work may be open */

@@ -977,7 +977,7 @@ END_TEST
 /* ---- how long an erasure stays ---------------------------------------------------------------- */
 
 enum { RETENTION_MS = 60000, COLLECTED_MS = 3 * RETENTION_MS };
-enum copy { BACKUP_IS_SAVED, SCHEDULE_ENDS, CONSUMER_IS_REMOVED, COPIES };
+enum copy { BACKUP_IS_SAVED, SCHEDULE_ENDS, COPIES };
 
 static void start_short_lived(struct rig *rig)
 {
@@ -991,17 +991,6 @@ static void change_outside(struct rig *rig, struct outside_change change)
 {
     change.kept_days = 1;
     commit(rig, /* slot */ 0, command_encode(&(struct command){COMMAND_OUTSIDE, .outside = change}));
-}
-
-static void change_consumer(struct rig *rig, enum consumer_action action, const char *prefix)
-{
-    static const uint64_t indexes[SLOTS];
-    const struct consumer stated = {.name = bytes_of_string("search"),
-                                    .channel_prefix = bytes_of_string(prefix),
-                                    .cluster = node_history(world_node(rig->world, 1)),
-                                    .indexes = indexes,
-                                    .slots_count = SLOTS};
-    commit(rig, /* slot */ 0, command_encode(&(struct command){COMMAND_CONSUMER, .consumer = {action, stated}}));
 }
 
 /* Saves a backup that has all of the slots in the set, and nothing of the others. */
@@ -1024,10 +1013,7 @@ START_TEST(an_open_erasure_never_expires)
         struct rig rig;
         char delete_id[32];
         start_short_lived(&rig);
-        if (copy == CONSUMER_IS_REMOVED)
-            change_consumer(&rig, CONSUMER_CREATE, "");
-        else
-            change_outside(&rig, (struct outside_change){.step = OUTSIDE_START_SCHEDULE});
+        change_outside(&rig, (struct outside_change){.step = OUTSIDE_START_SCHEDULE});
 
         ck_assert_uint_eq(test_send(rig.world, rig.leader, "text"), 1);
         if (is_job) {
@@ -1043,10 +1029,8 @@ START_TEST(an_open_erasure_never_expires)
 
         if (copy == BACKUP_IS_SAVED)
             save_backup(&rig, ALL_SLOTS);
-        else if (copy == SCHEDULE_ENDS)
-            change_outside(&rig, (struct outside_change){.step = OUTSIDE_END_SCHEDULE});
         else
-            change_consumer(&rig, CONSUMER_REMOVE, "");
+            change_outside(&rig, (struct outside_change){.step = OUTSIDE_END_SCHEDULE});
         world_run(rig.world, RETENTION_MS - 2 * NODE_CONSUMERS_INTERVAL_MS);
         ck_assert_msg(signed_slots(&rig, 1) == (is_job ? ALL_SLOTS : SLOT_0), "round %d", round);
 
@@ -1057,7 +1041,28 @@ START_TEST(an_open_erasure_never_expires)
 }
 END_TEST
 
-/* The consumer concerns the user's job, but not the channels of the other two. */
+START_TEST(a_dead_consumer_keeps_no_record)
+{
+    static const uint64_t indexes[SLOTS];
+    struct rig rig;
+    start_short_lived(&rig);
+    const struct consumer stated = {.name = bytes_of_string("search"),
+                                    .cluster = node_history(world_node(rig.world, 1)),
+                                    .indexes = indexes,
+                                    .slots_count = SLOTS};
+    commit(&rig, /* slot */ 0,
+           command_encode(&(struct command){COMMAND_CONSUMER, .consumer = {CONSUMER_CREATE, stated}}));
+    step_everywhere(&rig, BEGIN_ERASURE);
+    world_run(rig.world, SETTLE_MS);
+    ck_assert_uint_eq(signed_slots(&rig, 1), ALL_SLOTS);
+
+    world_run(rig.world, COLLECTED_MS);
+    ck_assert_uint_eq(signed_slots(&rig, 1), NO_SLOT);
+    rig_done(&rig);
+}
+END_TEST
+
+/* The backups have passed the first two jobs, but not the user's. */
 START_TEST(the_jobs_of_a_case_stay_together)
 {
     struct rig rig;
@@ -1067,7 +1072,7 @@ START_TEST(the_jobs_of_a_case_stay_together)
     own.selection.case_id = user.selection.case_id = bytes_of_string("case");
     own.selection.token_prefix = own.selection.channel_prefix;
     start_short_lived(&rig);
-    change_consumer(&rig, CONSUMER_CREATE, "rooms/");
+    change_outside(&rig, (struct outside_change){.step = OUTSIDE_START_SCHEDULE});
 
     const struct command_delete_job *begins[] = {&other, &own, &user};
     static const char *const ids[] = {"delete-other", "delete-own", "delete-user"};
@@ -1075,6 +1080,8 @@ START_TEST(the_jobs_of_a_case_stay_together)
         rig.job = ids[i];
         step_everywhere(&rig, *begins[i]);
         world_run(rig.world, SETTLE_MS);
+        if (begins[i] != &user)
+            save_backup(&rig, ALL_SLOTS);
     }
     world_run(rig.world, COLLECTED_MS);
     for (size_t i = 0; i < ARRAY_LEN(ids); i++) {
@@ -1103,7 +1110,7 @@ START_TEST(a_restart_does_not_shorten_the_time_to_fetch_a_certificate)
     world_run(rig.world, RETENTION_MS - NODE_CONSUMERS_INTERVAL_MS);
     ck_assert_uint_eq(signed_slots(&rig, 1), ALL_SLOTS);
 
-    world_run(rig.world, COLLECTED_MS);
+    world_run(rig.world, /* until the expiry time has caught up */ 15 * 60000 + COLLECTED_MS);
     ck_assert_uint_eq(signed_slots(&rig, 1), NO_SLOT);
     rig_done(&rig);
 }
@@ -1122,6 +1129,6 @@ Suite *suite_attest(void)
         retries_and_refusals_neither_delay_nor_change_a_certificate, the_end_of_a_block_does_not_change_a_certificate,
         a_change_after_the_end_does_not_delay_a_certificate, a_change_after_the_end_is_purged_at_once,
         the_time_of_a_purge_survives_later_ones_and_a_restart, a_certificate_has_no_prefix_even_if_the_row_has,
-        the_marks_cover_all_that_a_job_has_deleted, an_open_erasure_never_expires, the_jobs_of_a_case_stay_together,
-        a_restart_does_not_shorten_the_time_to_fetch_a_certificate);
+        the_marks_cover_all_that_a_job_has_deleted, an_open_erasure_never_expires, a_dead_consumer_keeps_no_record,
+        the_jobs_of_a_case_stay_together, a_restart_does_not_shorten_the_time_to_fetch_a_certificate);
 }
