@@ -150,6 +150,8 @@ class Story:
         def is_forgotten():
             self.hours += 2
             self.start(self.node)
+            confirm = "POST", "/v1/alarms/1-clock_jumped:clear", {}
+            happens(lambda: self.node.ask(*confirm).status == 200, 5)  # else the rows would wait for the deletes
             return happens(lambda: self.node.ask("POST", path, probe).status == 201, 2)
 
         wait_until(is_forgotten, 4 * PATIENCE, "the retries are forgotten")

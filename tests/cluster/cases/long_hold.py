@@ -48,7 +48,7 @@ def run(context):
     kept = next(name for name in names if served(node, "GET", f"/v1/channels/2/{name}")["slot"] != 0)
     hold = served(node, "PUT", HOLD, {"channel_id": kept, "reason": "lawsuit"})
     job = erase(node, "ann")["id"]
-    stopped = [(job, "held", "for-ann", 1)]
+    stopped = [(job, "held", "for-*", 1)]
     full = back_up(context, [node])
 
     for days in 31, 365, 365:

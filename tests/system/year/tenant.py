@@ -374,8 +374,18 @@ class Tenant:
     # ---- reads -----------------------------------------------------------------------------------
     def read(self, room):
         shown = self.app("history", room.channel)
+        if len(shown) < len(room.messages):
+            self.await_deletes(room)
         room.take_history(shown)
         return shown
+
+    def await_deletes(self, room):
+        """Reads hide what has expired. Until that is deleted too, a hold or a send can still save it."""
+
+        def hides_nothing():
+            return "left out" not in self.life.site.tool("lethectl", "export", room.channel, may_fail=True)[2]
+
+        self.until(hides_nothing, f"all that {room.channel} hides is deleted")
 
     def await_expiry(self, room):
         """What is due must go without a request for it."""
