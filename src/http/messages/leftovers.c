@@ -48,7 +48,8 @@ static void add_channel(struct request *req, struct leftovers *found, const stru
         found->own_channels += !found->seeks_names;
     } else if (selection_has_channel(&found->searched, item->channel) &&
                has_a_name(item->channel.id, found->searched.from_uid)) {
-        struct named_channels *list = item->message_count == 0 ? &found->empty : &found->used;
+        /* Not message_count, which leaves out hidden messages. Those can return. */
+        struct named_channels *list = item->first_seq == 0 ? &found->empty : &found->used;
         if (list->count < LEFTOVERS_LISTED_MAX)
             list->listed[list->count] = (struct channel){item->channel.type, arena_copy(&req->arena, item->channel.id)};
         list->count++;

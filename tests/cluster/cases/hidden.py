@@ -111,6 +111,15 @@ def run(context):
     equal(sync(first, positions[0]), [])
     cursor = feeds[0].cursor
 
+    # What an erasure lists as empty, lethectl advises to erase.
+    erasure = {"from_uid": "aged", "forget_channels": True, "salt": "5a" * 16}
+    named = wait_until(
+        lambda: first.insist("POST", "/v1/erasures?wait=9s", erasure, expect=200).json.get("named_channels"),
+        PATIENCE,
+        "the erasure closes",
+    )
+    equal((named["channel_count"], named["empty_channel_count"]), (1, 0))
+
     for preload in preloads:
         preload.clock(0)
     for position in positions:
