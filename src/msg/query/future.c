@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the expired ones among the messages whose timestamps are in the future. Those were sent while the clocks were
- * ahead, or follow such a message in their channel. Their age counts from message_body.sent_ms.
+ * ahead, or follow such a message in their channel. Their age counts from message_body.sent_ms. But after a pause or a
+ * downtime, that is too early by the whole gap. So it counts from unsure_ms if that is later.
  *
  * No index has that time, so a check reads all these messages. The more there are, the later the next check is. */
 #include "msg/query/view.h"
@@ -15,8 +16,8 @@ static bool has_passed(struct future *future, uint64_t now_ms, uint64_t sent_ms,
     return age_ms != 0 && due_ms <= now_ms;
 }
 
-enum err view_check_future(struct view *view, const struct retention *limits, uint64_t now_ms, struct future *ret,
-                           struct why *why)
+enum err view_check_future(struct view *view, const struct retention *limits, uint64_t now_ms, uint64_t unsure_ms,
+                           struct future *ret, struct why *why)
 {
     *ret = (struct future){.due_ms = MSG_NEVER};
     ranges_init(&ret->by_ttl);
@@ -42,12 +43,13 @@ enum err view_check_future(struct view *view, const struct retention *limits, ui
         if (body->sent_ms == 0)
             continue;
 
-        if (has_passed(ret, now_ms, body->sent_ms, body->expire_s * UINT64_C(1000)))
+        uint64_t sent_ms = MAX(body->sent_ms, unsure_ms);
+        if (has_passed(ret, now_ms, sent_ms, body->expire_s * UINT64_C(1000)))
             ranges_add(&ret->by_ttl, at, at);
-        if (!follows_older && has_passed(ret, now_ms, body->sent_ms, limits->max_age_ms))
+        if (!follows_older && has_passed(ret, now_ms, sent_ms, limits->max_age_ms))
             ret->too_old_seq = at;
         if (at == view->last_seq)
-            ret->last_sent_ms = body->sent_ms;
+            ret->last_sent_ms = sent_ms;
     }
     ret->due_ms = MAX(ret->due_ms, now_ms + rows_read); /* a millisecond for each */
 

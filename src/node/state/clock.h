@@ -27,6 +27,7 @@ struct node_clock {
     atomic_bool is_confirmed; /* see time_is_confirmed */
     atomic_bool is_known;     /* see time_is_known */
     bool is_lacking;          /* see time_is_lacking */
+    uint64_t unsure_ms;       /* time/expiry_time.c */
 };
 
 /* Returns whether this node may timestamp a command. False after the start until a majority of the clocks has

@@ -7,6 +7,9 @@
  *   floor is the expiry time, unless that lags. Then it runs with the boot clock, so that clocks which were far ahead
  *   can be corrected at once. While the clocks are behind the floor, it runs a little slower, until they have caught up.
  *
+ * While the clocks are far ahead of the floor, the true time can be anywhere between them. Whatever happened then is only
+ * known to precede the end of that state, so the node remembers it (unsure_ms).
+ *
  * A start continues from the stored values, and a restore from the date of its sources. A node takes over the latest
  * expiry time of the members, so it is enough that one of them has stayed up. */
 #include "node/time/expiry_time.h"
@@ -31,7 +34,8 @@ enum {
     SYNC_CHANGE_MS = MINUTE_MS          /* a larger change of the floor is stored at once, and synced */
 };
 
-/* The value is the floor. From level 3 on, the expiry time follows. 0.2.0 may have left one more byte instead. */
+/* The value is the floor. From level 3 on, the expiry time and unsure_ms follow. 0.2.0 may have left one more byte
+ * instead. */
 enum err expiry_time_load(struct node *node, struct expiry_time *time, struct why *why)
 {
     struct store_value value;
@@ -44,6 +48,7 @@ enum err expiry_time_load(struct node *node, struct expiry_time *time, struct wh
         uint64_t floor_ms = reader_le64(&reader);
         uint64_t expiry_ms = reader_left(&reader) >= sizeof(expiry_ms) ? reader_le64(&reader) : floor_ms;
         time->bounds = (struct time_bounds){MIN(expiry_ms, TIME_MAX_MS), MIN(floor_ms, TIME_MAX_MS)};
+        time->unsure_ms = reader_left(&reader) >= sizeof(time->unsure_ms) ? reader_le64(&reader) : TIME_MAX_MS;
         time->stored_floor_ms = time->bounds.floor_ms;
         time->advanced_ms = node->world.boot_ms(node->world.arg);
     }
@@ -65,8 +70,10 @@ static void store_if_due(struct node *node, struct expiry_time *time)
 
     struct buf value = BUF_INIT;
     buf_put_le64(&value, floor_ms);
-    if (node_level_is_reached(node, WIRE_LEVEL_3))
+    if (node_level_is_reached(node, WIRE_LEVEL_3)) {
         buf_put_le64(&value, time->bounds.expiry_ms);
+        buf_put_le64(&value, time->unsure_ms);
+    }
     store_put_slot_value(disk_write_batch(node), /* slot */ 0, STORE_SLOT_TIME, buf_bytes(&value));
     if (has_jumped)
         disk_want_sync(node);
@@ -83,6 +90,7 @@ void expiry_time_advance(struct expiry_time *time, uint64_t boot_ms, uint64_t cl
         own->expiry_ms = others.expiry_ms != 0 ? others.expiry_ms : clocks_ms;
         own->floor_ms = others.floor_ms != 0 ? others.floor_ms : own->expiry_ms;
         time->advanced_ms = boot_ms;
+        time->unsure_ms = TIME_MAX_MS;
     }
     if (time->learns_until_ms == 0)
         time->learns_until_ms = boot_ms + LEARN_MS;
@@ -94,6 +102,10 @@ void expiry_time_advance(struct expiry_time *time, uint64_t boot_ms, uint64_t cl
         own->floor_ms += passed_ms - passed_ms / FLOOR_SLOWDOWN_DIVISOR;
     else
         own->floor_ms = MIN(own->floor_ms + passed_ms, clocks_ms);
+
+    /* By the node's own floor, because it does not know what has happened while it was off. */
+    bool is_unsure = own->floor_ms + TIME_ALARM_MS <= clocks_ms;
+    time->unsure_ms = is_unsure ? clocks_ms : MIN(time->unsure_ms, MAX(clocks_ms, own->floor_ms));
 
     /* Not at other times, or a floor that an operator has lowered would come back from the next member. */
     if (are_clocks_behind || boot_ms < time->learns_until_ms)
@@ -119,6 +131,7 @@ bool expiry_time_take_clearing(struct node *node, struct expiry_time *time)
 void expiry_time_confirm(struct expiry_time *time, uint64_t boot_ms, uint64_t clocks_ms)
 {
     time->bounds = (struct time_bounds){clocks_ms, clocks_ms};
+    time->unsure_ms = clocks_ms;
     time->advanced_ms = time->learns_until_ms = boot_ms;
 }
 

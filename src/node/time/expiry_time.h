@@ -14,6 +14,7 @@ struct time_bounds {
 
 struct expiry_time {
     struct time_bounds bounds;
+    uint64_t unsure_ms;       /* the cluster time when the clocks were last far ahead of the floor */
     uint64_t advanced_ms;     /* boot clock when `bounds` last advanced, or were read from the store */
     uint64_t learns_until_ms; /* boot clock until which the node takes over the floor of others; 0: not begun */
     uint64_t stored_floor_ms; /* the floor on disk */
