@@ -32,7 +32,7 @@ static void hide_in_texts(struct bytes name, struct bytes token, struct delete_o
     origin->reason = without_name(origin->reason, name, 0, arena);
 }
 
-void job_names_hide(const struct selection *request, bool has_token, struct selection *job,
+void job_names_hide(const struct selection *request, struct bytes own_prefix, bool has_token, struct selection *job,
                     struct delete_origin *origin, struct arena *arena)
 {
     const struct bytes token = has_token ? delete_token_name(origin) : BYTES_NONE;
@@ -40,11 +40,13 @@ void job_names_hide(const struct selection *request, bool has_token, struct sele
 
     /* The channels come first, because their names can contain that of a user. A prefix that is no more than that of
      * the token is the name of a tenant, not of a person. */
-    struct bytes channel = job->channel_id;
-    if (job->channel_prefix.len > job->token_prefix.len)
-        channel = without_separators(job->channel_prefix);
-    hide_in_texts(channel, token, origin, arena);
-    job->hides_operator = selection_find_name(token, channel, 0) != SIZE_MAX;
+    const struct bytes channels[] = {
+        request->channel_id, own_prefix.len > job->token_prefix.len ? without_separators(own_prefix) : BYTES_NONE,
+        request->channel_prefix.len > job->token_prefix.len ? without_separators(request->channel_prefix) : BYTES_NONE};
+    for (size_t i = 0; i < ARRAY_LEN(channels); i++) {
+        hide_in_texts(channels[i], token, origin, arena);
+        job->hides_operator |= selection_find_name(token, channels[i], 0) != SIZE_MAX;
+    }
 
     for (struct bytes users = request->from_uid, name; selection_next_user(&users, &name);) {
         hide_in_texts(name, token, origin, arena);

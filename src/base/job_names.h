@@ -7,10 +7,10 @@
 #include "base/delete_origin.h"
 #include "base/selection.h"
 
-/* Prepares a job that begins at feature level 3. `request` has the names; for the own channels of a case, it is the
- * selection of the other job. Each name in the operator or the reason becomes "*". But with has_token, the operator
- * begins with the name of a token, which decides who may see the job: that one stays, and is only hidden. */
-void job_names_hide(const struct selection *request, bool has_token, struct selection *job,
+/* Prepares a job that begins at feature level 3. `request` and own_prefix have the names, which are the same for both
+ * jobs of a case. Each name in the operator or the reason becomes "*". But with has_token, the operator begins with the
+ * name of a token, which decides who may see the job: that one stays, and is only hidden. */
+void job_names_hide(const struct selection *request, struct bytes own_prefix, bool has_token, struct selection *job,
                     struct delete_origin *origin, struct arena *arena);
 
 /* Returns the origin of a job as lists and certificates show it. */

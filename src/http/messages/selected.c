@@ -200,8 +200,9 @@ static void begin_job(struct request *req)
     if (node_level_is_reached(http_node(req->http), WIRE_LEVEL_2))
         command->delete_job.selection.unmatched_users = deletion->selector.unmatched_users;
     if (node_level_is_reached(http_node(req->http), WIRE_LEVEL_3))
-        job_names_hide(&deletion->selector.selection, /* has_token */ req->caller.name != NULL,
-                       &command->delete_job.selection, &command->delete_job.origin, &req->arena);
+        job_names_hide(&deletion->selector.selection, deletion->selector.own_prefix,
+                       /* has_token */ req->caller.name != NULL, &command->delete_job.selection,
+                       &command->delete_job.origin, &req->arena);
 
     /* A job that drops its channel names at its end must first record which consumers it does not concern. */
     if (selection_loses_channel_names(&command->delete_job.selection))

@@ -2,7 +2,7 @@
 """No member of an ended job or of its certificate has a name that the job has selected."""
 import json
 
-from tests.lib import PATIENCE, check, equal, retry
+from tests.lib import PATIENCE, Daemon, check, equal, retry
 
 from .test_access import Guarded, make_token
 
@@ -27,3 +27,12 @@ def test_no_member_has_the_name(_):
         equal([certificate["job"][member] for member in ("channel_prefix", "operator", "reason")], ["", "*", "for *"])
         for reply in certificate, ask("GET", f"/v1/jobs/{job}"), ask("GET", "/v1/jobs"):
             check(job in json.dumps(reply) and NAME not in json.dumps(reply), reply)
+
+
+def test_neither_job_has_the_prefix_of_the_other(_):
+    with Daemon("--cluster-slot-count", "1") as daemon:
+        prefixes = {"own_prefix": "home/smith/", "force_prefix": True, "channel_prefix": "team/smith/"}
+        body = prefixes | {"from_uid": "u7", "reason": "home/smith and team/smith", "salt": "0" * 32}
+        reply = daemon.ask("POST", "/v1/erasures?wait=45s", body, expect=200).json
+        equal((reply["state"], reply["reason"]), ("closed", "* and *"))
+        check("smith" not in json.dumps(reply), reply)

@@ -34,7 +34,7 @@ START_TEST(an_ended_job_shows_no_name)
         struct selection job = request;
         struct delete_origin origin = {.operator_name = bytes_of_string(one->operator_name),
                                        .reason = bytes_of_string(one->reason)};
-        job_names_hide(&request, one->has_token, &job, &origin, &arena);
+        job_names_hide(&request, /* own_prefix */ BYTES_NONE, one->has_token, &job, &origin, &arena);
         selection_withhold(&job);
 
         expect_text(job.channel_prefix, "");
