@@ -61,12 +61,23 @@ static struct bytes hash_of_run(struct erase_run *run, struct arena *arena)
     return ret;
 }
 
-static int save_open_mark(struct erase_run *run)
+/* With a certificate, which the caller then saves, the mark holds for --file both as it is and as it will be. */
+static int save_open_mark(struct erase_run *run, const json_t *certificate)
 {
+    struct buf hashes = BUF_INIT;
     struct arena arena;
     arena_init(&arena);
-    int code = save_line(&run->open_path, hash_of_run(run, &arena));
+    buf_append_bytes(&hashes, hash_of_run(run, &arena));
+    if (certificate != NULL) {
+        buf_clear(&run->saved);
+        jtree_append(&run->saved, certificate);
+        buf_put_u8(&run->saved, '\n');
+        buf_put_u8(&hashes, ' ');
+        buf_append_bytes(&hashes, hash_of_run(run, &arena));
+    }
+    int code = save_line(&run->open_path, buf_bytes(&hashes));
     arena_done(&arena);
+    buf_done(&hashes);
     return code;
 }
 
@@ -80,8 +91,8 @@ static int read_earlier_run(struct erase_run *run)
     bool exists = file_is_there(file);
     run->resumes =
         (!exists || file_read(file, CERTIFICATE_MAX_BYTES, &run->saved, /* why */ NULL) == OK) &&
-        file_read(buf_string(&run->open_path), 2 * (size_t)SELECTION_HASH_DIGITS, &mark, /* why */ NULL) == OK &&
-        bytes_has_prefix(buf_bytes(&mark), hash_of_run(run, &arena));
+        file_read(buf_string(&run->open_path), 3 * (size_t)SELECTION_HASH_DIGITS, &mark, /* why */ NULL) == OK &&
+        selection_find_name(buf_bytes(&mark), hash_of_run(run, &arena), 0) != SIZE_MAX;
     arena_done(&arena);
     buf_done(&mark);
     if (!exists || run->resumes)
@@ -102,21 +113,16 @@ static int save_progress(struct erase_run *run)
     const json_t *certificate = json_object_get(run->erasure, "certificate");
     bool resumes = jtree_get_bool(run->erasure, "resume", false), is_open = has_state(run, "open");
     bool saves = certificate != NULL && !has_state(run, "outdated") && (resumes || !is_open);
-    if (saves) {
-        struct why why = {.text = ""};
-        buf_clear(&run->saved);
-        jtree_append(&run->saved, certificate);
-        buf_put_u8(&run->saved, '\n');
-        if (file_write_atomic(run->ctl->flags.file, buf_bytes(&run->saved), 0644, &why) != OK) {
-            ctl_notice("%s", why.text);
-            return ctl_fail(CTL_LOCAL_ERROR,
-                            "NOT SAVED: the messages are erased; repeat this command to save the proof");
-        }
-    }
-
-    bool has_changed = saves || !run->resumes;
+    bool begins_to_resume = is_open && resumes && !run->resumes;
     run->resumes = resumes;
-    return is_open && resumes && has_changed ? save_open_mark(run) : CTL_OK;
+    int code = saves || begins_to_resume ? save_open_mark(run, saves ? certificate : NULL) : CTL_OK;
+
+    struct why why = {.text = ""};
+    if (!saves || (code == CTL_OK && file_write_atomic(run->ctl->flags.file, buf_bytes(&run->saved), 0644, &why) == OK))
+        return code;
+    if (code == CTL_OK)
+        ctl_notice("%s", why.text);
+    return ctl_fail(CTL_LOCAL_ERROR, "NOT SAVED: the messages are erased; repeat this command to save the proof");
 }
 
 /* ---- the requests ----------------------------------------------------------------------------- */
@@ -292,7 +298,7 @@ static int erase(struct erase_run *run)
         run->resumes = true;
         code = save_line(&run->salt_path, buf_bytes(&run->salt));
         if (code == CTL_OK)
-            code = save_open_mark(run);
+            code = save_open_mark(run, /* certificate */ NULL);
     }
     if (code == CTL_OK)
         code = wait_for_verdict(run);

@@ -129,6 +129,24 @@ def test_a_new_account_during_the_wait_is_a_notice():
         equal([one["channel_id"] for one in found["named_channels"]["channels"]], ["c/anna/1"])
 
 
+def test_lethectl_continues_after_it_has_stopped_between_two_files():
+    with Daemon("--cluster-slot-count", "1") as daemon:
+        client, mark = Client(daemon), pathlib.Path(daemon.directory, "ann.open")
+        command = f"lethectl erase ann --yes --file {daemon.directory}/ann"
+        client.ask("PUT", "/v1/consumers/search", {}, expect=200)
+        equal(lethectl(daemon, command + " --wait=1ms")[0], 7)
+        job = listed(client, "/v1/jobs?", "jobs")[0]["id"]
+        client.get(f"/v1/erasures/{job}/certificate?wait=45s", expect=200)
+
+        mark.with_suffix("").unlink(missing_ok=True)
+        mark.unlink()
+        mark.mkdir()
+        equal(lethectl(daemon, command + " --wait=1ms")[0], 5)
+        mark.rmdir()
+        client.delete("/v1/consumers/search", expect=200)
+        equal(lethectl(daemon, command)[0], 0)
+
+
 def test_a_late_answer_leaves_the_erasure_incomplete():
     with Daemon("--cluster-slot-count", "1") as daemon:
         client, command = Client(daemon), f"lethectl erase ann --own-prefix c/ann/ --yes --file {daemon.directory}/"
