@@ -99,6 +99,8 @@ struct msg_delete_job {
      * end, because they had got a new message. A node that answers for another one says this only at level 3. */
     bool knows_left_channels;
     uint64_t left_channels;
+    /* Only in slot 0, and of a job that began at level 3: all slots have begun it and its partner, or it was cancelled. */
+    bool is_past_beginning;
 };
 
 /* Returns a selection with all that the slot knows about the channels of a job, for consumer_is_concerned. An ended job

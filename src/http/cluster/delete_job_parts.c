@@ -97,6 +97,8 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
         job->slot_0_index = part->log_index;
     job->left_channels += part->left_channels;
     job->may_have_left_more |= !part->knows_left_channels;
+    job->is_past_beginning |= part->is_past_beginning;
+    job->blocks |= part->blocks;
     job->has_old_part |= part->is_old;
     job->deletes += part->deletes;
     job->messages += part->messages;
@@ -263,6 +265,8 @@ struct job_sum job_sum_join(const struct job_reading *reading, const struct job_
     ret.held_messages += partner->held_messages;
     ret.ended_ms = MAX(ret.ended_ms, partner->ended_ms);
     ret.has_old_part |= partner->has_old_part;
+    ret.is_past_beginning |= partner->is_past_beginning;
+    ret.blocks |= partner->blocks;
     return ret;
 }
 
@@ -323,9 +327,13 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
     if (is_held && job_sum_may_have_expired(reading, job))
         return NODE_JOB_HELD;
 
-    /* Some slots lack the job. The request that creates it in each slot is either still at work, or has failed. */
-    if (!is_in_all_slots(reading, job))
-        return may_be_beginning(reading, job) ? NODE_JOB_RUNNING : NODE_JOB_FAILED;
+    /* Some slots lack the job. The request that creates it in each slot is either still at work, or has failed. A
+     * cancel leaves no trace in those slots, nor in a part that has finished, except in slot 0. */
+    if (!is_in_all_slots(reading, job)) {
+        if (may_be_beginning(reading, job))
+            return NODE_JOB_RUNNING;
+        return job->is_past_beginning && !job_sum_may_have_expired(reading, job) ? NODE_JOB_CANCELLED : NODE_JOB_FAILED;
+    }
 
     /* All parts have finished. The job counts as running until all replicas have applied that. A held job can never
      * become done, so it is reported at once. */
@@ -336,8 +344,9 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
 
 bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job)
 {
+    enum node_job_state state = job_sum_state(reading, job);
     return job->parts_by_state[DELETE_JOB_RUNNING] > 0 || reading->unreadable_slots_count > 0 ||
-           job_sum_state(reading, job) == NODE_JOB_FAILED;
+           state == NODE_JOB_FAILED || (state == NODE_JOB_CANCELLED && job->blocks);
 }
 
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job)

@@ -23,7 +23,8 @@ struct job_sum {
     uint64_t slot_0_index;     /* the log index at which it began in slot 0; 0: that slot lacks it */
     /* As in struct msg_delete_job. The count lacks the parts that do not know it. */
     uint64_t left_channels;
-    bool may_have_left_more;
+    bool may_have_left_more, is_past_beginning;
+    bool blocks; /* in some slot */
 
     /* Only in the result of job_sum_join. `sample`, `deletes` and `messages` stay those of the first job. */
     bool has_partner;

@@ -26,7 +26,7 @@ struct erase_request {
     struct erasure erasure;
     struct leftovers leftovers;
     uint64_t wait_until_ms, pause_ms;
-    bool has_tried_begin, has_sent_cancel;
+    bool has_tried_begin, has_sent_cancel, has_seen_cancel;
     /* The caller has begun the erasure, or has seen it wait. Otherwise it may have used an old salt for a new one. */
     bool is_callers_own;
     struct bytes certificate; /* in request_scratch; empty: there is none */
@@ -52,7 +52,7 @@ static void write_check(struct request *req, const struct erase_request *state, 
         jwrite_member_u64(out, "own_channels_left_count", state->erasure.left_channels);
     }
     if (deletion->commands[PROOF_USER].delete_job.blocks)
-        jwrite_member_bool(out, "blocked", deletion->count.is_user_blocked);
+        jwrite_member_bool(out, "blocked", !deletion->count.does_a_slot_lack_block);
     leftovers_write(req, &state->leftovers, out);
 }
 
@@ -120,11 +120,11 @@ static void on_leftovers_found(struct request *req)
         return;
     }
 
-    /* If the job cannot tell the old own channels from new ones, all count as old. */
+    /* If the job cannot tell the old own channels from new ones, all that were there at its end count as old. */
     if (state->erasure.may_have_left_more)
-        state->erasure.left_channels = MAX(state->erasure.left_channels, state->leftovers.own_channels);
+        state->erasure.left_channels = MAX(state->erasure.left_channels, state->leftovers.early_own_channels);
 
-    bool lacks_block = deletion->commands[PROOF_USER].delete_job.blocks && !deletion->count.is_user_blocked;
+    bool lacks_block = deletion->commands[PROOF_USER].delete_job.blocks && deletion->count.does_a_slot_lack_block;
     bool has_newer = deletion->count.walk.messages > 0 || newer_own_channels(state) > 0;
     state->erasure.is_outdated = !state->is_callers_own && (has_newer || lacks_block);
     state->is_checked = true;
@@ -137,7 +137,8 @@ static void on_newer_counted(struct request *req)
     struct erase_request *state = req->state;
     struct deletion *deletion = &state->deletion;
     if (deletion->count.is_valid)
-        leftovers_find(req, &deletion->selector, &state->set.consumers, &state->leftovers, on_leftovers_found);
+        leftovers_find(req, &deletion->selector, &state->set.consumers, state->erasure.ended_ms, &state->leftovers,
+                       on_leftovers_found);
     else
         keep_open(req, unchecked_text, &deletion->count.failure);
 }
@@ -209,6 +210,13 @@ static void on_jobs_read(struct request *req)
     if (erasure->is_half_cancelled && !state->has_sent_cancel) {
         state->has_sent_cancel = true;
         delete_jobs_send_cancel(req, state->deletion.job_ids, state->deletion.jobs_count, look);
+        return;
+    }
+
+    /* The slots are read at different moments, so jobs that another request begins meanwhile can look cancelled. */
+    if (now == ERASURE_CANCELLED && !state->has_seen_cancel) {
+        state->has_seen_cancel = true;
+        look(req);
         return;
     }
 

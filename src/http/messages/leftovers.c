@@ -46,6 +46,7 @@ static void add_channel(struct request *req, struct leftovers *found, const stru
     const struct selection own = selector_own_channels(found->selector);
     if (own.channel_prefix.len > 0 && selection_has_channel(&own, item->channel)) {
         found->own_channels += !found->seeks_names;
+        found->early_own_channels += !found->seeks_names && item->created_ms <= found->ended_ms;
     } else if (selection_has_channel(&found->searched, item->channel) &&
                has_a_name(item->channel.id, found->searched.from_uid)) {
         /* Not message_count, which leaves out hidden messages. Those can return. */
@@ -142,11 +143,15 @@ static void on_rules_read(struct request *req)
 }
 
 void leftovers_find(struct request *req, const struct selector *selector, const struct consumers *consumers,
-                    struct leftovers *ret, request_handler *next)
+                    uint64_t ended_ms, struct leftovers *ret, request_handler *next)
 {
     static const struct msg_query query = {.kind = MSG_QUERY_RULES};
-    *ret = (struct leftovers){
-        .scan = ret->scan, .selector = selector, .consumers = consumers, .next = next, .caller_state = req->state};
+    *ret = (struct leftovers){.scan = ret->scan,
+                              .selector = selector,
+                              .consumers = consumers,
+                              .ended_ms = ended_ms,
+                              .next = next,
+                              .caller_state = req->state};
     req->state = ret;
     if (selector->own_prefix.len == 0) {
         find_named_channels(req);

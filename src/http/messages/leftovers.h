@@ -13,10 +13,12 @@ struct leftovers {
     struct slot_scan scan; /* must be the first member */
     struct why failure;    /* if the own channels or the settings could not be read */
     uint64_t own_channels;
+    uint64_t early_own_channels; /* those of them that were not created after ended_ms */
 
     /* The rest is private to leftovers.c. */
     const struct selector *selector;
     const struct consumers *consumers;
+    uint64_t ended_ms;         /* of the erasure, in the last slot */
     struct selection searched; /* the channels of the current scan */
     bool seeks_names;          /* the scan is that for the named channels */
     bool has_named;            /* it has succeeded */
@@ -34,7 +36,7 @@ struct leftovers {
 /* Fills *ret, which is zeroed or that of an earlier search, and runs `next` with the caller's req->state. A failure
  * does not end the request. `selector` and `consumers` must stay valid until leftovers_write. */
 void leftovers_find(struct request *req, const struct selector *selector, const struct consumers *consumers,
-                    struct leftovers *ret, request_handler *next);
+                    uint64_t ended_ms, struct leftovers *ret, request_handler *next);
 /* Writes the members `named_channels` and `named_settings`, if the selector asks for them. They have only what the
  * caller's token may list. */
 void leftovers_write(struct request *req, const struct leftovers *found, struct buf *out);

@@ -63,6 +63,7 @@ static enum err add_counts(struct request *req, struct slot_scan *scan, struct w
             count_channel(req, state, &found->channels[i]);
         state->held_empty_channels += found->held_empty_channels;
         state->is_user_blocked |= found->is_blocked;
+        state->does_a_slot_lack_block |= !found->is_blocked && !state->walk.is_in_own_channels;
 
         scan->has_more_items = found->more;
         selection_walk_advance(&state->walk, found);

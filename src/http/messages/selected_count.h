@@ -20,7 +20,7 @@ struct count_state {
     struct selection_walk walk;
     struct selector selector; /* only for the reply to a count or a dry run */
     uint64_t bytes, held_messages, held_empty_channels;
-    bool is_user_blocked, dry_run;
+    bool is_user_blocked, does_a_slot_lack_block, dry_run;
     bool shows_block, shows_empty_channels;
     struct pass_counts others, own;
     request_handler *finish; /* runs after the last pass */

@@ -227,6 +227,7 @@ static void count_left_channels(const struct row_delete_job *row, struct msg_del
 static struct msg_delete_job describe_job(struct job_page_search *listing, const struct row_delete_job *row)
 {
     struct msg_delete_job item = item_from_row(listing->lookup.slot, row);
+    item.is_past_beginning = item.slot == 0 && row->selection.has_level_3 && !row->is_partial;
     if (row->state != DELETE_JOB_RUNNING) {
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));

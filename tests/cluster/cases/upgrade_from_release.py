@@ -120,6 +120,26 @@ def upgrade_single_node(context, users):
     equal(node.stop(), 0, "the exit code")
 
 
+def sign_up_during_an_erasure(context):
+    """Before the upgrade is finalized, a node does not learn from another one which own channels a job has left."""
+    cluster = context.cluster(2, slot_count=1, settings={"cluster": {"replica_count": 1}})
+    for node in cluster.nodes:
+        node.program = RELEASED
+    cluster.start()
+    asked = cluster.others(cluster.leader(0))[0]
+    restart_as(asked, LETHED).wait_ready()
+    body = {"from_uid": "ann", "own_prefix": "ann/", "salt": "0" * 32}
+
+    def erase():
+        return asked.insist("POST", "/v1/erasures?wait=1s&resume=true", body, expect=200).json
+
+    wait_until(lambda: erase()["state"] == "closed", PATIENCE, "the erasure is closed")
+    asked.insist("POST", "/v1/channels/2/ann%2F1/messages", {"payload": "new", "from_uid": "ann"}, expect=201)
+    found = erase()
+    equal((found["state"], found["newer_own_channel_count"]), ("closed", 1), "after a new account")
+    cluster.close()
+
+
 def finish(context, cluster):
     """As context.finish, but without the channels of use_features, which the history does not have."""
     context.loads[0].stop()
@@ -139,6 +159,7 @@ def run(context):
     users = (f"user{number}" for number in itertools.count())
     refuse_new_data(context)
     upgrade_single_node(context, users)
+    sign_up_during_an_erasure(context)
 
     cluster = context.cluster(3, slot_count=4)
     for node in cluster.nodes:
