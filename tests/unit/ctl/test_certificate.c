@@ -24,7 +24,7 @@ START_TEST(get_does_not_format_the_certificate)
     struct probe probe = {.rows = {{"GET /v1/deletes/3-7/certificate ", "{ \"a\":\n1}"}}};
     ck_assert_int_eq(PROBE(&probe, "certificate", "get", "3-7", "-o", "json"), CTL_OK);
     ck_assert_str_eq(probe.out, "{ \"a\":\n1}");
-    struct probe of_job = {.rows = {{"GET /v1/jobs/delete-17/certificate ", "{}"}}};
+    struct probe of_job = {.rows = {{"GET /v1/erasures/delete-17/certificate ", "{}"}}};
     ck_assert_int_eq(PROBE(&of_job, "certificate", "get", "delete-17"), CTL_OK);
     ck_assert_str_eq(of_job.out, "{}");
 }
