@@ -115,13 +115,15 @@ static int save_progress(struct erase_run *run)
     bool saves = certificate != NULL && !has_state(run, "outdated") && (resumes || !is_open);
     bool begins_to_resume = is_open && resumes && !run->resumes;
     run->resumes = resumes;
-    int code = saves || begins_to_resume ? save_open_mark(run, saves ? certificate : NULL) : CTL_OK;
+    if (!saves)
+        return begins_to_resume ? save_open_mark(run, /* certificate */ NULL) : CTL_OK;
 
     struct why why = {.text = ""};
-    if (!saves || (code == CTL_OK && file_write_atomic(run->ctl->flags.file, buf_bytes(&run->saved), 0644, &why) == OK))
-        return code;
-    if (code == CTL_OK)
+    if (save_open_mark(run, certificate) == CTL_OK) {
+        if (file_write_atomic(run->ctl->flags.file, buf_bytes(&run->saved), 0644, &why) == OK)
+            return CTL_OK;
         ctl_notice("%s", why.text);
+    }
     return ctl_fail(CTL_LOCAL_ERROR, "NOT SAVED: the messages are erased; repeat this command to save the proof");
 }
 
