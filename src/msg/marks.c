@@ -164,6 +164,12 @@ static bool test_mark(void *arg, const struct row_mark *row)
     if (mark->id.low == 0)
         return true;
 
+    /* A mark ends when its job began, unless the job has an earlier `before`. That one can erase nothing newer. */
+    if (search->reader->job_hash != 0) {
+        search->is_covered = mark->id.low == mark_tag_of(search->reader->job_hash, mark->times.end);
+        return !search->is_covered;
+    }
+
     struct row_mark extension = {0};
     if (search->time_ms > mark->times.end)
         search->err =

@@ -30,6 +30,7 @@ struct marks_reader {
     uint32_t keys_count;                   /* 0: there are no marks */
     uint64_t after_index;                  /* marks that were last written up to this log index cover nothing */
     uint64_t heeded_tag;                   /* marks_cover counts the marks with this tag even if void; 0: none */
+    uint64_t job_hash;                     /* not 0: only the marks of jobs with this job_id_hash count, even if void */
     struct map *roots;                     /* owned; a cache: key and user -> struct mark, in `arena` */
     struct arena arena;                    /* owned */
 };

@@ -134,7 +134,7 @@ bool op_meets_mark(struct op *op, struct machine *machine, struct command *comma
             written[count++] = (struct msg_written){part->channel, part->messages[m].from_uid,
                                                     .time_ms = part->originals[m].timestamp_ms};
 
-    const struct msg_query query = {.kind = MSG_QUERY_ERASED, .erased = {written, count}};
+    const struct msg_query query = {.kind = MSG_QUERY_ERASED, .erased = {written, .count = count}};
     if (node_ask(machine->node, &query, &arena, &answer, NULL) == OK && answer.applied_index != 0) {
         command->flags |= COMMAND_MARKED;
         command->append.marks_index = answer.applied_index;

@@ -15,6 +15,7 @@
 #include "http/request/reply.h"
 #include "sys/clock.h"
 #include "text/jwrite.h"
+#include "wire/level.h"
 
 enum { FIRST_PAUSE_MS = 25, LONGEST_PAUSE_MS = 500, PAUSE_AFTER_FAILURE_MS = 2000, DAY_MS = 24 * 3600 * 1000 };
 
@@ -26,6 +27,7 @@ struct erase_request {
     struct erasure erasure;
     struct leftovers leftovers;
     uint64_t wait_until_ms, pause_ms;
+    bool has_read_marks, has_marks; /* of its job. They outlive the records */
     bool has_tried_begin, has_sent_cancel, has_seen_cancel;
     /* The caller has begun the erasure, or has seen it wait. Otherwise it may have used an old salt for a new one. */
     bool is_callers_own;
@@ -181,13 +183,67 @@ static void on_begun(struct request *req)
     look(req);
 }
 
+/* Looks again in any case, because the marks may be those of a job that another request has just begun. */
+static void on_marks_read(struct request *req)
+{
+    struct erase_request *state = req->state;
+    struct why why = {.err = OK};
+    struct msg_answer answer;
+    if (reply_calls_error(req))
+        return;
+
+    enum err err = request_answer(req, &req->call, /* at */ 0, &answer, &why);
+    if (err == OK && answer.erased.len != 1)
+        err = why_set(&why, ERR_UNREADY, "slot 0 has not said whether the salt is new");
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    state->has_read_marks = true;
+    state->has_marks = answer.erased.data[0] != MSG_NOT_ERASED;
+    request_free_answers(req);
+    look(req);
+}
+
+/* Asks whether a job with this id has ever covered a message that the request selects. */
+static void read_marks(struct request *req)
+{
+    const struct erase_request *state = req->state;
+    const struct selection *selection = &state->deletion.commands[PROOF_USER].delete_job.selection;
+    struct bytes users = selection->from_uid, name = selection->channel_id;
+    if (name.len == 0)
+        name = selection->channel_prefix.len > 0 ? selection->channel_prefix : bytes_of_string("any");
+
+    struct msg_written *message = arena_zero(&req->arena, sizeof(*message));
+    *message = (struct msg_written){{(uint8_t)type_filter_get(selection->channel_type), name}, .was_here = true};
+    (void)selection_next_user(&users, &message->from_uid);
+    struct msg_query *query = arena_zero(&req->arena, sizeof(*query));
+    *query = (struct msg_query){MSG_QUERY_ERASED_BY_JOB,
+                                .erased = {message, .count = 1, .job_hash = job_id_hash(bytes_of_string(req->job))}};
+    request_prepare_read(req, &req->call, /* slot */ 0, NODE_LINEARIZABLE);
+    req->call.read.queries = query;
+    req->call.read.queries_count = 1;
+    request_wait_calls(req, &req->call, 1, on_marks_read);
+}
+
 /* Begins the jobs in the slots that lack them. Where a record has expired, a job would begin anew, and erase whoever
  * has the name now. */
 static void begin(struct request *req)
 {
     struct erase_request *state = req->state;
-    if (state->erasure.may_have_expired) {
-        struct why why;
+    bool is_unknown = !state->erasure.has_begun;
+    if (is_unknown && !state->has_read_marks && node_level_is_reached(http_node(req->http), WIRE_LEVEL_3)) {
+        read_marks(req);
+        return;
+    }
+
+    struct why why;
+    if (is_unknown && state->has_marks && state->set.unknown != NULL) {
+        why_set(&why, ERR_UNREADY, "%s", state->set.unknown);
+        reply_problem(req, why.err, &why);
+        return;
+    }
+    if (state->erasure.may_have_expired || (is_unknown && state->has_marks)) {
         why_set(&why, ERR_CONFLICT,
                 "this request has changed nothing, because its salt is that of an old erasure, whose record has "
                 "expired; a new erasure needs a new salt");

@@ -65,7 +65,7 @@ void erased_check_start(struct request *req, struct erased_check *check)
     }
 
     struct msg_written *messages = arena_alloc(&req->arena, count * sizeof(*messages));
-    check->query = (struct msg_query){.kind = MSG_QUERY_ERASED, .erased = {messages, count}};
+    check->query = (struct msg_query){.kind = MSG_QUERY_ERASED, .erased = {messages, .count = count}};
     for (const struct message_input *item = check->items; item < check->items + check->count; item++)
         for (uint32_t i = 0; i < lookups_of(item); i++)
             *messages++ = (struct msg_written){i == 0 ? item->channel : item->original_channel, item->message.from_uid,

@@ -14,6 +14,7 @@ enum err msg_find_erased(struct msg *msg, const struct msg_erased_query *query, 
     struct marks_reader reader;
 
     enum err err = marks_reader_init(&reader, msg->store, snapshot, why);
+    reader.job_hash = query->job_hash;
     if (err == OK && reader.keys_count > 0)
         (void)(store_load_mark_filter(msg->store) == OK); /* without the filter, the lookups read the rows */
     if (err == OK && (err = store_get_applied(msg->store, snapshot, /* slot */ 0, &applied)) != OK)

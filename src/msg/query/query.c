@@ -85,6 +85,7 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
     case MSG_QUERY_CONSUMERS:
         return msg_list_consumers(msg, arena, &ret->consumers, why);
     case MSG_QUERY_ERASED:
+    case MSG_QUERY_ERASED_BY_JOB:
         return msg_find_erased(msg, &query->erased, arena, ret, why);
     case MSG_QUERY_MARKS:
         return msg_list_marks(msg, query->first_mark, arena, &ret->marks, why);

@@ -81,6 +81,7 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
         return query->slot;
     case MSG_QUERY_CONSUMERS:
     case MSG_QUERY_ERASED:
+    case MSG_QUERY_ERASED_BY_JOB:
     case MSG_QUERY_MARKS:
         return 0; /* slot 0 stores all consumers and marks */
     case MSG_QUERY_FEED:

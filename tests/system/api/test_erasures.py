@@ -113,6 +113,26 @@ def test_an_old_salt_is_no_success_for_a_new_request():
         equal([erase(client, body, "wait=1ms")[name] for name in ("state", "resume")], ["open", False])
 
 
+def test_the_repeat_of_an_expired_erasure_spares_the_new_account():
+    with Daemon("--cluster-slot-count", "2", "--delete-log-retention-days", "0") as daemon:
+        client = Client(daemon)
+        salt = {"salt": os.urandom(16).hex()}
+        selections = CASE, {"from_uid": "bob", "channel_type": 2, "channel_prefix": "ro"}, {"channel_prefix": "team-"}
+        bodies = [selection | salt for selection in selections]
+        paths = ["/v1/jobs/" + erase(client, body, "wait=1ms")["id"] for body in bodies]
+
+        def have_expired():
+            client.post("/v1/admin/delete-log:collect", {})
+            return all(client.get(path).status == 404 for path in paths)
+
+        wait_until(have_expired, PATIENCE, "the records have expired")
+        for body, user, room in zip(bodies, ("ann", "bob", "eve"), ("room", "road", "team-1")):
+            client.send((2, room), from_uid=user)
+            client.post("/v1/erasures?wait=1ms&resume=true", body, expect=409)
+            equal(len(client.get(f"/v1/channels/2/{room}/messages", expect=200).json["messages"]), 1)
+            check(not erase(client, body | {"salt": os.urandom(16).hex()}, "wait=1ms")["repeated"], "a new salt erases")
+
+
 def test_a_new_account_during_the_wait_is_a_notice():
     with Daemon("--cluster-slot-count", "2") as daemon:
         client, body = Client(daemon), request()

@@ -1440,6 +1440,7 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
             (struct msg_lags){arena_zero(arena, CONSUMERS_MAX * sizeof(uint64_t)), query->lags.count, node->log_index};
         return OK;
     case MSG_QUERY_ERASED:
+    case MSG_QUERY_ERASED_BY_JOB:
         ret->erased = bytes_of(arena_zero(arena, query->erased.count), query->erased.count);
         return OK;
     case MSG_QUERY_MARKS:

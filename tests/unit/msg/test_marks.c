@@ -36,8 +36,8 @@ static enum msg_erased verdict_of(struct rig *rig, struct msg_written message)
 {
     struct msg_answer answer;
     rig_flush(rig);
-    ck_assert_ok(
-        msg_ask(rig->msg, &(struct msg_query){MSG_QUERY_ERASED, .erased = {&message, 1}}, &rig->arena, &answer, why));
+    ck_assert_ok(msg_ask(rig->msg, &(struct msg_query){MSG_QUERY_ERASED, .erased = {&message, .count = 1}}, &rig->arena,
+                         &answer, why));
     ck_assert_uint_eq(answer.applied_index, rig->index[0]);
     return answer.erased.data[0];
 }
@@ -230,8 +230,8 @@ static enum msg_erased verdict_at(struct rig *rig, const char *user, uint64_t ti
 {
     const struct msg_written message = {channel_of("room"), bytes_of_string(user), .time_ms = time_ms};
     struct msg_answer answer;
-    ck_assert_ok(
-        msg_ask(rig->msg, &(struct msg_query){MSG_QUERY_ERASED, .erased = {&message, 1}}, &rig->arena, &answer, why));
+    ck_assert_ok(msg_ask(rig->msg, &(struct msg_query){MSG_QUERY_ERASED, .erased = {&message, .count = 1}}, &rig->arena,
+                         &answer, why));
     return answer.erased.data[0];
 }
 

@@ -541,7 +541,7 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(consumers.items[0].stated.cluster);
         SAME(consumers.items[0].stated.indexes[1]);
         SAME(consumers.items[0].since_index);
-    } else if (kind == MSG_QUERY_ERASED) {
+    } else if (kind == MSG_QUERY_ERASED || kind == MSG_QUERY_ERASED_BY_JOB) {
         SAME_BYTES(erased);
     } else if (kind == MSG_QUERY_MARKS) {
         SAME(marks.count);

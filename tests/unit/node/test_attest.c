@@ -920,8 +920,8 @@ static bool is_marked(struct rig *rig, uint64_t time_ms)
     const struct msg_written message = {test_channel("archive"), bytes_of_string("u1"), .time_ms = time_ms};
     struct msg_answer answer;
     ck_assert_int_eq(node_ask(world_node(rig->world, rig->leader),
-                              &(struct msg_query){MSG_QUERY_ERASED, .erased = {&message, 1}}, &rig->arena, &answer,
-                              NULL),
+                              &(struct msg_query){MSG_QUERY_ERASED, .erased = {&message, .count = 1}}, &rig->arena,
+                              &answer, NULL),
                      OK);
     return answer.erased.data[0] != MSG_NOT_ERASED;
 }
