@@ -18,6 +18,7 @@
 #include "ctl/deletes/summary.h"
 #include "sys/clock.h"
 #include "sys/file.h"
+#include "text/jvalue.h"
 
 #define OPEN_SUFFIX ".open"
 
@@ -69,9 +70,11 @@ static int save_open_mark(struct erase_run *run, const json_t *certificate)
     arena_init(&arena);
     buf_append_bytes(&hashes, hash_of_run(run, &arena));
     if (certificate != NULL) {
+        struct buf compact = BUF_INIT;
+        jtree_append(&compact, certificate);
         buf_clear(&run->saved);
-        jtree_append(&run->saved, certificate);
-        buf_put_u8(&run->saved, '\n');
+        jvalue_append_pretty(&run->saved, buf_bytes(&compact)); /* as `certificate get` gives it */
+        buf_done(&compact);
         buf_put_u8(&hashes, ' ');
         buf_append_bytes(&hashes, hash_of_run(run, &arena));
     }
