@@ -64,6 +64,11 @@ void request_prepare_command(struct request *req, struct node_call *call, uint32
     *call = (struct node_call){.kind = NODE_CALL_COMMAND, .slot = slot, .command = command};
 }
 
+void request_date_append(const struct request *req, struct command *append)
+{
+    (void)req, (void)append;
+}
+
 void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count, request_handler *next)
 {
     demand(count > 0 && req->status == 0 && next_handler == NULL);
