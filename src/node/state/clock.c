@@ -41,7 +41,7 @@ struct hiding node_hiding(const struct node *node)
     /* A machine that has just woken up answers reads before the loop has seen the step of its clock. */
     uint64_t wall_ms = node->world.wall_ms(node->world.arg);
     int64_t own_ms = (int64_t)MIN(wall_ms, INT64_MAX / 2) - boot_ms;
-    if (own_ms > judged_ms + TIME_STEP_MS)
+    if (own_ms > judged_ms + TIME_STEP_MS || own_ms + TIME_STEP_MS < judged_ms)
         offset_ms = MAX(offset_ms, own_ms);
 
     bool lags = offset_ms > atomic_load(&clock->expiry_offset_ms) + TIME_LAG_MS;
