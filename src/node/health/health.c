@@ -486,6 +486,7 @@ static struct node_verdict judge(const struct node *node)
             pings.at_least_ms = waited_ms_of(link, now_ms);
         struct observed_peer *observed = &seen.peers[seen.peers_count++];
         *observed = (struct observed_peer){.id = peer->member.id, .pings = pings, .distance_ms = link->distance_ms};
+        observed->steady_ms = window_rank(&link->window, AT_LEAST_RANK, AT_LEAST_RANK);
         observed->is_slow = calls_itself_slow(&link->report) && link->waited_s < WINDOW;
         observed->answers = report_of(node, peer) != NULL;
         observed->report = link->has_report ? &link->report : NULL;

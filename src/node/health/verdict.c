@@ -139,6 +139,23 @@ static uint16_t delay_of_majority(const struct observations *seen, enum node_cau
     return nth_shortest(delays_ms, count, majority_of(seen));
 }
 
+/* Returns whether slow pings may just have waited behind large messages of this node. Pings come once a second, so
+ * they can meet regular bursts again and again, and miss those of a busier peer. A slow link delays every ping. */
+static bool is_due_to_bursts(const struct observations *seen, const struct node_verdict *delay, uint32_t rest_ms)
+{
+    const struct frame_work *work = seen->own.work;
+    if (delay->cause != NODE_SLOW_PINGS || delay->own_ms >= VERDICT_HARM_MS ||
+        MAX(work[FRAME_WORK_SENT].at_most, work[FRAME_WORK_RECEIVED].at_most) < VERDICT_BURST_KIB)
+        return false;
+
+    uint16_t steady_ms[NODE_MEMBERS_MAX];
+    uint32_t count = 0;
+    for (const struct observed_peer *peer = seen->peers; peer < seen->peers + seen->peers_count; peer++)
+        if (peer->answers)
+            steady_ms[count++] = delay_of_link(seen, NODE_SLOW_PINGS, peer->steady_ms, peer->distance_ms);
+    return !is_much_longer(nth_shortest(steady_ms, count, majority_of(seen) - 1) + rest_ms, delay->others_ms + rest_ms);
+}
+
 /* Judges one delay of this node. */
 static struct node_verdict judge_delay(const struct observations *seen, enum node_cause cause, uint32_t own_ms)
 {
@@ -157,6 +174,9 @@ static struct node_verdict judge_delay(const struct observations *seen, enum nod
         return (struct node_verdict){.cause = NODE_WELL};
     if (cause == NODE_FAR || verdict_fitness(&ret) <= verdict_fitness(&seen->in_force))
         return ret;
+
+    if (is_due_to_bursts(seen, &ret, rest_ms))
+        return seen->in_force;
 
     /* A worse verdict needs a faster peer that works harder. Load does not end a verdict either: the node has given its
      * slots away, and would get them back only because the cluster has recovered. */

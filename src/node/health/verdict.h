@@ -16,6 +16,7 @@ enum {
     /* A node that does no more than this in a second exhausts no machine, so its work explains no delay. */
     VERDICT_LIGHT_CPU_MS = 50,
     VERDICT_LIGHT_KIB = 512, /* in each direction of the network */
+    VERDICT_BURST_KIB = 64,  /* sent at once, this takes VERDICT_MARGIN_MS at 25 Mbit/s */
 };
 
 /* Who should rather lead: a node gives way to a voter with a lower number. FITNESS_CUT is added for each cut
@@ -33,6 +34,7 @@ enum fitness {
 struct observed_peer {
     node_id id;
     struct frame_delay pings; /* from this node to the peer */
+    uint16_t steady_ms;       /* the shortest of the last few of those pings */
     uint16_t distance_ms;     /* the shortest of those pings since this node started */
     bool is_slow;             /* by its own verdict */
     bool answers;

@@ -18,6 +18,7 @@ struct measured {
     uint16_t pauses_ms[NODES_MAX + 1];
     bool has_zones;                   /* and pings_ms are the distances */
     uint16_t added_ms[NODES_MAX + 1]; /* to each ping from or to this node */
+    bool has_quick_pings;             /* among the last few */
     bool is_down[NODES_MAX + 1], is_slow[NODES_MAX + 1];
     uint16_t work[NODES_MAX + 1][FRAME_WORK_KINDS];
     struct node_verdict in_force;
@@ -57,8 +58,13 @@ static struct node_verdict verdict_at(const struct measured *measured, node_id s
         struct frame_delay pings = ping_of(measured, self, id);
         bool answers = pings.at_least_ms != FRAME_DELAY_MAX_MS;
         if (id != self)
-            seen.peers[seen.peers_count++] = (struct observed_peer){
-                id, pings, distance_between(measured, self, id), measured->is_slow[id], answers, &reports[id]};
+            seen.peers[seen.peers_count++] = (struct observed_peer){id,
+                                                                    pings,
+                                                                    measured->has_quick_pings ? 0 : pings.at_least_ms,
+                                                                    distance_between(measured, self, id),
+                                                                    measured->is_slow[id],
+                                                                    answers,
+                                                                    &reports[id]};
     }
     seen.own = reports[self];
     return verdict_of(&seen);
@@ -238,6 +244,23 @@ START_TEST(a_delay_counts_only_if_a_faster_peer_works_harder)
         measured.added_ms[2] = 300;
         ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_WELL);
     }
+}
+END_TEST
+
+START_TEST(bursts_explain_a_short_delay_of_some_pings)
+{
+    struct measured measured = {.count = 5, .added_ms = {[1] = 40}, .has_quick_pings = true};
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_SLOWER);
+
+    measured.work[1][FRAME_WORK_SENT] = 300;
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_WELL);
+
+    measured.has_quick_pings = false;
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_SLOWER);
+
+    measured.has_quick_pings = true;
+    measured.added_ms[1] = 200;
+    ck_assert_int_eq(fitness_at(&measured, 1), FITNESS_SLOW);
 }
 END_TEST
 
@@ -475,7 +498,8 @@ Suite *suite_verdict(void)
         two_slower_nodes_have_no_verdict_while_one_is_down, a_node_that_is_alone_has_no_verdict,
         a_short_delay_is_no_fault, a_delay_counts_only_if_a_faster_peer_works_harder,
         a_busy_leader_with_a_slow_disk_is_degraded, load_neither_worsens_nor_ends_a_verdict,
-        the_queue_of_a_busy_node_is_no_bad_link, cpu_time_explains_no_ping_without_pauses, traffic_explains_no_pause,
+        the_queue_of_a_busy_node_is_no_bad_link, cpu_time_explains_no_ping_without_pauses,
+        bursts_explain_a_short_delay_of_some_pings, traffic_explains_no_pause,
         slow_syncs_count_only_if_a_faster_peer_syncs_as_often, small_bursts_hide_no_slow_network,
         busy_seconds_explain_the_pings_after_them, bytes_explain_a_slow_disk_only_while_they_last,
         the_bytes_of_clients_explain_slow_pings, many_reads_explain_slow_reads, a_busy_loop_sees_pauses_in_every_phase);
