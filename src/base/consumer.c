@@ -44,15 +44,51 @@ static void index_fields(struct codec *codec, uint64_t *index)
     CODEC_NUMBERS(codec, index);
 }
 
+uint64_t consumer_resume_index(const struct consumer *consumer, uint32_t slot)
+{
+    if (slot >= consumer->slots_count)
+        return 0;
+    return (consumer->resume_indexes != NULL ? consumer->resume_indexes : consumer->indexes)[slot];
+}
+
+static bool is_held_back(const struct consumer *consumer)
+{
+    for (uint32_t slot = 0; slot < consumer->slots_count; slot++)
+        if (consumer_resume_index(consumer, slot) != consumer->indexes[slot])
+            return true;
+    return false;
+}
+
+static void resume_fields(struct codec *codec, struct consumer *consumer)
+{
+    uint32_t count = consumer->slots_count;
+    CODEC_ARRAY(codec, consumer->resume_indexes, count, SLOTS_MAX, index_fields);
+    codec_check(codec, count == consumer->slots_count && is_held_back(consumer));
+    for (uint32_t slot = 0; slot < count && !codec->in.failed; slot++)
+        codec_check(codec, consumer->resume_indexes[slot] <= consumer->indexes[slot]);
+}
+
 void consumer_fields(struct codec *codec, struct consumer *consumer)
 {
     codec_block(codec, &consumer->name, CONSUMER_NAME_MAX_BYTES);
     codec_block(codec, &consumer->owner, CONSUMER_OWNER_MAX_BYTES);
-    codec_u32(codec, &consumer->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
+
+    /* The number of the type also says whether resume_indexes follow. */
+    enum { HAS_RESUME = TYPE_FILTER_ENCODED_MAX + 1 };
+    uint32_t type = 0;
+    if (!codec_is_reading(codec))
+        type = consumer->channel_type.encoded + (is_held_back(consumer) ? HAS_RESUME : 0);
+    codec_u32(codec, &type, HAS_RESUME + TYPE_FILTER_ENCODED_MAX);
+    if (codec_is_reading(codec)) {
+        consumer->channel_type.encoded = type % HAS_RESUME;
+        consumer->resume_indexes = NULL;
+    }
     codec_block(codec, &consumer->channel_prefix, CHANNEL_ID_MAX_BYTES);
 
     CODEC_NUMBERS(codec, &consumer->cluster);
     CODEC_ARRAY(codec, consumer->indexes, consumer->slots_count, SLOTS_MAX, index_fields);
+    if (type >= HAS_RESUME)
+        resume_fields(codec, consumer);
     codec_check(codec, consumer_check(consumer, /* why */ NULL) == OK);
 }
 

@@ -22,6 +22,9 @@ struct consumer {
     uint64_t cluster;
     const uint64_t *indexes;
     uint32_t slots_count; /* length of indexes, at most SLOTS_MAX; slots beyond it have the index 0 */
+    /* Level 3. Where its feed continues in each of these slots, which can be earlier because it has passed hidden
+     * messages. NULL: at `indexes`. */
+    const uint64_t *resume_indexes;
 };
 
 /* A consumer as slot 0 stores it. */
@@ -101,6 +104,8 @@ bool consumer_is_concerned(struct selection filter, uint64_t id, const struct se
 /* Returns the log index up to which the consumer has confirmed a slot of the cluster; 0: nothing. A cursor of another
  * cluster confirms nothing. So a restore, which gives the cluster a new id, resets all consumers. */
 uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
+/* Returns the log index after which the consumer's feed continues in a slot. */
+uint64_t consumer_resume_index(const struct consumer *consumer, uint32_t slot);
 /* Returns the consumer's filter and confirmed log index for one slot. The result borrows from state. */
 struct consumer_progress consumer_progress_in(const struct consumer_state *state, uint64_t cluster, uint32_t slot);
 /* Returns the time since which a delete made at deleted_ms has waited for the consumer's confirmation. That is never

@@ -94,6 +94,33 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
     }
 }
 
+/* Level 3. If the reader has passed hidden messages, the cursor ends with how far it has come beyond its index in each
+ * slot. Its consumer confirms that. Without this part, it only confirms less. */
+static void write_passed(struct buf *buf, const struct feed_cursor *cursor, size_t max_len)
+{
+    size_t start = buf->len;
+    bool has_any = false;
+    for (uint32_t i = 0; cursor->has_level_3 && i < cursor->slot_count; i++) {
+        const struct feed_slot *slot = &cursor->slots[i];
+        uint64_t distance = slot->is_included ? MAX(slot->index, slot->passed_index) - index_before_hidden(slot) : 0;
+        buf_put_varint(buf, distance);
+        has_any |= distance != 0;
+    }
+    if (!has_any || buf->len > max_len)
+        buf->len = start;
+}
+
+static void read_passed(struct codec *codec, struct feed_cursor *cursor)
+{
+    cursor->has_level_3 = reader_left(&codec->in) > 0;
+    for (uint32_t i = 0; cursor->has_level_3 && i < cursor->slot_count; i++) {
+        struct feed_slot *slot = &cursor->slots[i];
+        uint64_t distance = reader_varint(&codec->in);
+        codec_check(codec, distance <= (slot->is_included ? INDEX_MAX - slot->index : 0));
+        slot->passed_index = slot->index + distance;
+    }
+}
+
 static void origin_and_count_fields(struct codec *codec, struct feed_cursor *cursor)
 {
     codec_u64(codec, &cursor->origin, UINT64_MAX);
@@ -129,6 +156,7 @@ void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor)
     origin_and_count_fields(&codec, &copy);
     write_slots(buf, cursor);
     feed_scan_fields(&codec, &copy.scan);
+    write_passed(buf, cursor, start + FEED_CURSOR_MAX_BYTES - CRC_BYTES);
 
     buf_put_le32(buf, crc32c(bytes_of(buf->data + start, buf->len - start)));
 }
@@ -172,6 +200,7 @@ enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct ar
     cursor.slots = arena_zero(arena, slot_count * sizeof(*cursor.slots));
     read_slots(&codec, &cursor);
     feed_scan_fields(&codec, &cursor.scan);
+    read_passed(&codec, &cursor);
     if (!codec_is_done(&codec) || cursor.cluster == 0 || !has_valid_scan(&cursor))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
@@ -204,6 +233,8 @@ void feed_cursor_note_hidden(struct feed_cursor *cursor, uint32_t slot, uint64_t
 
 void feed_cursor_go_back(struct feed_cursor *cursor, uint32_t slot)
 {
-    cursor->slots[slot].index = index_before_hidden(&cursor->slots[slot]);
-    cursor->slots[slot].hidden_index = 0;
+    struct feed_slot *at = &cursor->slots[slot];
+    at->passed_index = MAX(at->passed_index, at->index);
+    at->index = index_before_hidden(at);
+    at->hidden_index = 0;
 }

@@ -23,6 +23,8 @@ struct feed_slot {
     uint64_t index;        /* the reader has all changes up to this log index */
     bool is_included;      /* false: the feed does not read this slot */
     uint64_t hidden_index; /* as in struct feed_batch. The encoded cursor stays before it */
+    /* The reader has all deletes up to here, if that is later than `index`: it has gone back for hidden messages. */
+    uint64_t passed_index;
 };
 
 enum feed_phase {
@@ -63,6 +65,7 @@ struct feed_cursor {
     uint32_t slot_count;
     struct feed_slot *slots; /* slot_count of them */
     struct feed_scan scan;
+    bool has_level_3; /* all nodes can decode passed_index, so it is encoded too */
 };
 
 /*

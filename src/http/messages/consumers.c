@@ -18,6 +18,7 @@
 #include "text/base64.h"
 #include "text/jwrite.h"
 #include "wire/command.h"
+#include "wire/level.h"
 
 static_assert((int)TOKEN_NAME_MAX_BYTES <= (int)CONSUMER_OWNER_MAX_BYTES, "every token can own a consumer");
 
@@ -205,8 +206,7 @@ static void write_cursor(struct request *req, const struct consumer_state *store
     struct buf encoded = BUF_INIT;
     cursor.origin = origin_of(stored);
     for (uint32_t slot = 0; slot < cursor.slot_count; slot++)
-        cursor.slots[slot] =
-            (struct feed_slot){.index = consumer_confirmed(consumer, consumer->cluster, slot), .is_included = true};
+        cursor.slots[slot] = (struct feed_slot){.index = consumer_resume_index(consumer, slot), .is_included = true};
 
     feed_cursor_encode(&encoded, &cursor);
     buf_append_string(&req->out, ",\"cursor\":\"");
@@ -381,6 +381,11 @@ static bool is_cursor_ahead(const struct consumers_request *state, const struct 
             confirmed_index = MAX(confirmed_index, state->all.run_last);
         if (stated->indexes[slot] > confirmed_index)
             return true;
+
+        uint64_t resume_index = consumer_resume_index(stored, slot);
+        bool is_held_back = resume_index < consumer_confirmed(stored, state->cluster, slot);
+        if (is_held_back && consumer_resume_index(stated, slot) > resume_index)
+            return true;
     }
     return false;
 }
@@ -497,9 +502,14 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
                        "'cursor' is from before a restore, or of another cluster: empty your copy and start again");
 
     /* A slot that the feed did not read counts as not confirmed. */
+    bool has_level_3 = node_level_is_reached(http_node(req->http), WIRE_LEVEL_3);
     uint64_t *indexes = arena_alloc(&req->arena, cursor.slot_count * sizeof(*indexes));
-    for (uint32_t slot = 0; slot < cursor.slot_count; slot++)
-        indexes[slot] = cursor.slots[slot].is_included ? cursor.slots[slot].index : 0;
+    uint64_t *resume_indexes = arena_alloc(&req->arena, cursor.slot_count * sizeof(*indexes));
+    for (uint32_t slot = 0; slot < cursor.slot_count; slot++) {
+        resume_indexes[slot] = cursor.slots[slot].is_included ? cursor.slots[slot].index : 0;
+        indexes[slot] = MAX(resume_indexes[slot], has_level_3 ? cursor.slots[slot].passed_index : 0);
+    }
+    stated->resume_indexes = resume_indexes;
     stated->indexes = indexes;
     stated->slots_count = cursor.slot_count;
     state->cursor_origin = cursor.origin;

@@ -28,6 +28,7 @@
 #include "text/base64.h"
 #include "text/jwrite.h"
 #include "text/number.h"
+#include "wire/level.h"
 
 enum {
     ROUND_SLOTS = 32,
@@ -147,7 +148,9 @@ static void write_event(struct request *req, uint32_t slot, const struct feed_ev
 static void write_cursor_event(struct request *req, const struct feed *feed)
 {
     struct buf encoded = BUF_INIT, text = BUF_INIT;
-    feed_cursor_encode(&encoded, &feed->cursor);
+    struct feed_cursor cursor = feed->cursor;
+    cursor.has_level_3 = node_level_is_reached(http_node(req->http), WIRE_LEVEL_3);
+    feed_cursor_encode(&encoded, &cursor);
     base64url_append(&text, buf_bytes(&encoded));
 
     /* Only Server-Sent Events need the cursor as their id, which a browser sends back in Last-Event-ID. */

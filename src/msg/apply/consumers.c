@@ -47,11 +47,14 @@ static void move_cursor(struct consumer *stored, const struct consumer *stated, 
     assert(stored->cluster == stated->cluster); /* log indexes cannot be compared across a restore */
     uint32_t count = MAX(stored->slots_count, stated->slots_count);
     uint64_t *indexes = arena_alloc(arena, count * sizeof(*indexes));
+    uint64_t *resume_indexes = arena_alloc(arena, count * sizeof(*indexes));
     for (uint32_t slot = 0; slot < count; slot++) {
+        resume_indexes[slot] = MAX(consumer_resume_index(stored, slot), consumer_resume_index(stated, slot));
         uint64_t old = consumer_confirmed(stored, stored->cluster, slot);
         indexes[slot] = MAX(old, consumer_confirmed(stated, stated->cluster, slot));
     }
     stored->indexes = indexes;
+    stored->resume_indexes = resume_indexes;
     stored->slots_count = count;
 }
 
