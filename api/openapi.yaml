@@ -3917,6 +3917,10 @@ components:
           type: integer
           format: int64
           description: The time of its last message.
+        expired_by:
+          type: integer
+          format: int64
+          description: From an export. The hole gets 422 until the cluster is sure that this time has come.
         import_position:
           $ref: '#/components/schemas/ImportPosition'
     NewChannelMessage:
@@ -4250,6 +4254,10 @@ components:
           type: integer
           format: int64
           description: the messages in `deleted` that have expired, but are not deleted yet. Only present if there are some.
+        expired_by:
+          type: integer
+          format: int64
+          description: the time by which they have expired. Only present if they may return, as after a wrong clock.
         damaged:
           type: array
           description: >-
@@ -6975,6 +6983,10 @@ components:
         properties:
           deleted_range:
             $ref: '#/components/schemas/SeqRange'
+          expired_by:
+            type: integer
+            format: int64
+            description: Only if the range may have messages that are just hidden. They have expired by this time.
       - type: object
         required:
         - damaged_range

@@ -47,6 +47,7 @@ struct hiding {
     uint64_t now_ms; /* 0: nothing is hidden */
     /* Deletes have not reached now_ms, or wait for the clocks. So now_ms may be wrong, and what it hides may return. */
     bool deletes_lag;
+    uint64_t unsure_ms; /* a message with an earlier sent_ms may have been sent as late as this */
 };
 
 /* A named rule that sets limits for all channels that match its filter. Strings are borrowed. */

@@ -19,7 +19,7 @@
     "until consistency max_staleness min_index"
 #define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl"
 #define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq import_position version edited_at expires_at " \
-                      "topic setting header adjust_timestamp deleted_range skipped_range " \
+                      "topic setting header adjust_timestamp deleted_range skipped_range expired_by " \
                       "original_channel_type original_channel_id recovered"
 #define SELECTOR "from_uid from_uids channel_type channel_id channel_prefix since before all own_prefix own_channel_type force_prefix"
 /* Media types of replies, and a body that is JSON or empty. */

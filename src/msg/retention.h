@@ -44,7 +44,6 @@ void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg);
 struct msg_expired_query {
     uint32_t slot;
     uint64_t now_ms;                /* the expiry time */
-    uint64_t unsure_ms;             /* a message with an earlier sent_ms may have been sent as late as this */
     bool spares_by_age;             /* now_ms is not confirmed: only the limits on number and size delete */
     struct hiding hiding;           /* of reads. Those limits do not count hidden messages */
     const struct msg_due *channels; /* the channels to check; due_ms is not used */

@@ -58,6 +58,7 @@ struct msg_selected {
     uint64_t held_empty_channels;
     uint64_t hidden_count; /* selected messages that hides_expired has left out */
     bool has_damage;       /* skips_damaged has left out rows */
+    bool has_undated;      /* a job has left out messages that may be in its period; not sent to other nodes */
     bool more;             /* can be set even if this answer has no channels */
     struct channel next;   /* with `more`: where to continue; can be the last of `channels` */
     uint64_t next_seq;

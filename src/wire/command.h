@@ -268,7 +268,7 @@ enum { DROP_TTLS_MAX = 4096 };
 struct command_drop_ttls {
     const struct command_ttl {
         struct channel channel;
-        uint64_t expires_ms, seq;
+        uint64_t expires_ms, seq; /* level 3: the seq 0 names the channel's idle gap, and expires_ms is its end */
     } *rows;
     uint32_t count; /* 1 to DROP_TTLS_MAX */
 };

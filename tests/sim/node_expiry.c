@@ -96,7 +96,8 @@ void witness_check_expiry(struct witness *witness, slot_id slot, const struct wi
     const struct command_limits limits = witness_limits(&witness->slots[slot], channel);
     bool is_ttl = bytes_is_equal(reason, bytes_of_string("ttl"));
     bool is_idle = bytes_is_equal(reason, bytes_of_string("max_idle"));
-    const struct witness_message *message = &channel->messages[(is_idle ? channel->last_seq : seq) - 1];
+    uint64_t idle_seq = seq <= channel->gap_seq ? channel->gap_seq : channel->last_seq;
+    const struct witness_message *message = &channel->messages[(is_idle ? idle_seq : seq) - 1];
     while (is_idle && message->is_hole && message > channel->messages) /* a hole is no activity */
         message--;
     uint64_t least_ms = is_ttl ? message->ttl_ms : is_idle ? limits.max_idle_ms : limits.max_age_ms;
@@ -160,6 +161,9 @@ static const char *late_by(struct world *world, slot_id slot, const struct witne
             return "ttl";
         if (message->delete_index == 0 && is_overdue(world, slot, message->timestamp_ms, limits.max_age_ms, waited_ms))
             return "max_age";
+        if (message->delete_index == 0 && witness_is_before_gap(channel, i + 1, limits.max_idle_ms, UINT64_MAX) &&
+            is_overdue(world, slot, channel->gap_since_ms, limits.max_idle_ms, waited_ms))
+            return "max_idle before its last send";
     }
     uint64_t since_ms = channel->last_timestamp_ms != 0 ? channel->last_timestamp_ms : channel->created_ms;
     if (count > 0 && is_overdue(world, slot, since_ms, limits.max_idle_ms, waited_ms) &&

@@ -50,7 +50,7 @@ bool witness_apply_forget(struct witness *witness, slot_id slot, uint64_t index,
         if (channel->messages[i].erase_index == 0)
             channel->messages[i].erase_index = index;
     channel->forget_index = index;
-    channel->row_index = channel->last_timestamp_ms = 0;
+    channel->row_index = channel->last_timestamp_ms = channel->gap_seq = 0;
     channel->limits = (struct command_limits){0};
     channel->overrides = false;
     tally_add(&witness->world->sim->events, "FORGOTTEN", 1);

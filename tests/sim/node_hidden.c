@@ -25,20 +25,60 @@ bool witness_may_have_expired(const struct witness_channel *channel, uint64_t se
     return is_over(message->timestamp_ms, witness_lowest(message->ttl_ms, channel->shortest_ms), now_ms);
 }
 
+static bool is_idle_at(const struct witness_channel *channel, uint64_t idle_ms, uint64_t now_ms)
+{
+    uint64_t since_ms = channel->last_timestamp_ms != 0 ? channel->last_timestamp_ms : channel->created_ms;
+    return is_over(since_ms, idle_ms, now_ms) && is_over(channel->created_ms, MIN(idle_ms, MSG_IMPORT_MS), now_ms);
+}
+
+void witness_end_idleness(const struct witness_slot *slot, struct witness_channel *channel, uint64_t index,
+                          uint64_t timestamp_ms)
+{
+    uint64_t idle_ms = witness_limits(slot, channel).max_idle_ms;
+    if (!is_idle_at(channel, idle_ms, timestamp_ms) || witness_is_held(slot, channel->name))
+        return;
+    bool has_messages = false;
+    for (uint64_t i = 0; i < channel->last_seq; i++)
+        has_messages |= channel->messages[i].delete_index == 0;
+    if (!has_messages)
+        return;
+    channel->gap_seq = channel->last_seq;
+    channel->gap_since_ms =
+        MAX(channel->last_timestamp_ms, channel->created_ms + MIN(idle_ms, MSG_IMPORT_MS) - idle_ms);
+    channel->gap_until_ms = timestamp_ms;
+    channel->row_index = index;
+}
+
+void witness_drop_gaps(struct witness *witness, slot_id slot, uint64_t index, const struct command *command)
+{
+    const struct command_drop_ttls *drop = &command->drop_ttls;
+    for (const struct command_ttl *row = drop->rows; row < drop->rows + drop->count; row++) {
+        struct witness_channel *channel = witness_channel(witness, slot, row->channel);
+        if (row->seq != 0 || channel == NULL || channel->gap_seq == 0 || channel->gap_until_ms != row->expires_ms)
+            continue;
+        channel->gap_seq = 0;
+        channel->row_index = index;
+        tally_add(&witness->world->sim->events, "GAP_DROPPED", 1);
+    }
+}
+
+bool witness_is_before_gap(const struct witness_channel *channel, uint64_t seq, uint64_t idle_ms, uint64_t now_ms)
+{
+    return seq <= channel->gap_seq && is_over(channel->gap_since_ms, idle_ms, MIN(now_ms, channel->gap_until_ms));
+}
+
 /* The seqs that a read of the newest state shows at now_ms. */
 static void find_shown(const struct witness_slot *slot, const struct witness_channel *channel, uint64_t now_ms,
                        struct ranges *ret, uint64_t *ret_hidden)
 {
     const struct command_limits limits = witness_limits(slot, channel);
-    uint64_t since_ms = channel->last_timestamp_ms != 0 ? channel->last_timestamp_ms : channel->created_ms;
-    bool is_idle = is_over(since_ms, limits.max_idle_ms, now_ms) &&
-                   is_over(channel->created_ms, MIN(limits.max_idle_ms, MSG_IMPORT_MS), now_ms);
+    bool is_idle = is_idle_at(channel, limits.max_idle_ms, now_ms);
     for (uint64_t seq = 1; seq <= channel->last_seq; seq++) {
         const struct witness_message *message = &channel->messages[seq - 1];
         if (message->delete_index != 0)
             continue;
-        bool has_expired =
-            is_idle || is_over(message->timestamp_ms, witness_lowest(message->ttl_ms, limits.max_age_ms), now_ms);
+        bool has_expired = is_idle || witness_is_before_gap(channel, seq, limits.max_idle_ms, now_ms) ||
+                           is_over(message->timestamp_ms, witness_lowest(message->ttl_ms, limits.max_age_ms), now_ms);
         if (has_expired && !witness_is_held(slot, channel->name))
             ++*ret_hidden;
         else

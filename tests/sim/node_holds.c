@@ -98,9 +98,13 @@ void witness_check_held_job(struct witness *witness, slot_id slot, const struct 
         has_met_hold |= was_held;
         is_exact &= channel->held_index < job->fence;
         for (uint64_t i = 0; i < channel->last_seq; i++) {
-            if (channel->messages[i].delete_index != 0 ||
-                !witness_job_covers(job, channel->name, &channel->messages[i]))
+            const struct witness_message *message = &channel->messages[i];
+            if (message->delete_index != 0 || !witness_job_may_delete(witness, job, channel->name, message))
                 continue;
+            if (!witness_job_must_delete(job, channel->name, message)) {
+                is_exact = false;
+                continue;
+            }
             left++;
             if (!was_held)
                 world_fail(witness->world, "I96: a job leaves message %llu of channel %.*s, which no hold has covered",

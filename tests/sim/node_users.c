@@ -90,6 +90,8 @@ static enum step begin_job(struct world *world, const struct words *words)
         .channel_prefix = option_bytes(words, "prefix"),
         .since_ms = time_of_age(world, words, "since"),
         .before_ms = time_of_age(world, words, "age")};
+    if (words_option(words, "ago") != NULL)
+        command.delete_job.selection.before_ms = world_true_ms(world) - words_number(words, "ago", 0);
     return command_check(&command, NULL) == OK ? in_all_slots(world, words, &command.delete_job) : STEP_UNKNOWN;
 }
 
@@ -170,6 +172,41 @@ bool witness_job_covers(const struct witness_job *job, struct channel channel, c
            bytes_has_prefix(channel.id, is->channel_prefix);
 }
 
+/* Whether a node may have taken the timestamp for one in the future. */
+static bool may_be_misdated(const struct witness_job *job, const struct witness_message *message)
+{
+    return job->selection.has_level_3 &&
+           message->timestamp_ms >= MIN(message->sent_ms, job->began_ms) + MESSAGE_AHEAD_MS - CLOCK_ERROR_MS;
+}
+
+static bool covers_at(const struct witness_job *job, struct channel channel, struct witness_message message,
+                      uint64_t time_ms)
+{
+    message.timestamp_ms = time_ms;
+    return witness_job_covers(job, channel, &message);
+}
+
+bool witness_job_may_delete(const struct witness *witness, const struct witness_job *job, struct channel channel,
+                            const struct witness_message *message)
+{
+    if (witness_job_covers(job, channel, message))
+        return true;
+
+    /* If the cluster has believed a wrong clock, it cannot know the true time. */
+    const struct sim *sim = witness->world->sim;
+    bool knows_time = !sim->is_wrong_believed && !sim->has_skewed_stamps;
+    uint64_t earliest_ms = MAX(knows_time ? message->sent_ms - CLOCK_ERROR_MS : 0, job->selection.since_ms);
+    return may_be_misdated(job, message) && covers_at(job, channel, *message, earliest_ms);
+}
+
+bool witness_job_must_delete(const struct witness_job *job, struct channel channel,
+                             const struct witness_message *message)
+{
+    bool is_too_old = job->selection.since_ms != 0 && may_be_misdated(job, message) &&
+                      MIN(message->sent_ms, job->began_ms) < job->selection.since_ms + CLOCK_ERROR_MS;
+    return witness_job_covers(job, channel, message) && !is_too_old;
+}
+
 /* I49: when a job ends, no message that it covers is left. */
 static void check_gone(struct witness *witness, slot_id slot, const struct witness_job *job)
 {
@@ -178,7 +215,7 @@ static void check_gone(struct witness *witness, slot_id slot, const struct witne
         const struct witness_channel *channel = &at->channels[c];
         for (uint64_t seq = 1; seq <= channel->last_seq; seq++) {
             const struct witness_message *message = &channel->messages[seq - 1];
-            if (message->delete_index == 0 && witness_job_covers(job, channel->name, message))
+            if (message->delete_index == 0 && witness_job_must_delete(job, channel->name, message))
                 world_fail(witness->world, "I49: a job has ended, but message %llu of channel %.*s is left", LLU(seq),
                            (int)channel->name.id.len, (const char *)channel->name.id.data);
         }
@@ -191,6 +228,16 @@ static void end(struct witness *witness, slot_id slot, uint64_t index, struct wi
     if (job->erases)
         witness_add_erasure(witness, slot,
                             (struct witness_erasure){index, .job = (size_t)(job - witness->slots[slot].jobs)});
+}
+
+static bool has_misdated(const struct witness_slot *slot, const struct witness_job *job)
+{
+    for (const struct witness_channel *channel = slot->channels; channel < slot->channels + slot->channels_count;
+         channel++)
+        for (uint64_t i = 0; i < channel->last_seq; i++)
+            if (may_be_misdated(job, &channel->messages[i]))
+                return selection_has_times(&job->selection);
+    return false;
 }
 
 void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, const struct command *whole)
@@ -216,8 +263,15 @@ void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, co
             end(witness, slot, index, job);
         }
         break;
+    case DELETE_JOB_CANCEL: /* only a leader sends it, for messages whose time is not known */
+        if (job != NULL && !job->has_ended) {
+            if (!has_misdated(at, job))
+                world_fail(witness->world, "I49: a job is cancelled, although all timestamps are right");
+            job->has_ended = true;
+            job->blocks = false;
+        }
+        break;
     case DELETE_JOB_SPREAD:
-    case DELETE_JOB_CANCEL:
         break;
     case DELETE_JOB_UNBLOCK:
         for (size_t i = 0; i < at->jobs_count; i++)

@@ -24,6 +24,7 @@ struct witness_message {
     bool has_original_time, is_hole;     /* a hole is deleted by the entry that appends it */
     uint64_t covered_index;              /* of a hole: the first delete whose ranges have it; 0: none */
     uint64_t id, timestamp_ms;
+    uint64_t sent_ms;                              /* the true time of a send; otherwise the timestamp */
     uint64_t ttl_ms;                               /* 0: none */
     struct bytes payload, from_uid, client_msg_no; /* payload: the first one */
     struct witness_text *edits;                    /* in the arena */
@@ -38,6 +39,8 @@ struct witness_channel {
     bool overrides;               /* no rule applies to it */
     uint64_t shortest_ms;         /* the lowest max_age or max_idle that it has ever had; 0: none */
     uint64_t created_ms;
+    /* The messages up to gap_seq were hidden as idle, since gap_since_ms, when one with the timestamp gap_until_ms came. */
+    uint64_t gap_seq, gap_since_ms, gap_until_ms;
     struct import_position import_position;
     uint64_t row_index;    /* of its creation, last delete or last limits; 0: it does not exist */
     uint64_t forget_index; /* when it was forgotten last; 0: never */
@@ -136,6 +139,7 @@ struct witness_slot {
 };
 
 struct witness {
+    bool is_dated; /* the append that is being applied has COMMAND_DATED */
     struct world *world;
     struct witness_slot slots[WORLD_SLOTS_MAX];
     struct map *log;      /* (slot, term, index) -> hash of the entry, from any log or packet */
@@ -164,6 +168,11 @@ void witness_page(struct witness *witness, node_id node, slot_id slot, struct ch
                   uint64_t hiding_ms);
 /* node_users.c: the job with this id, or NULL. */
 bool witness_job_covers(const struct witness_job *job, struct channel channel, const struct witness_message *message);
+/* These two also go by the true time of a message whose timestamp is in the future. */
+bool witness_job_may_delete(const struct witness *witness, const struct witness_job *job, struct channel channel,
+                            const struct witness_message *message);
+bool witness_job_must_delete(const struct witness_job *job, struct channel channel,
+                             const struct witness_message *message);
 struct witness_job *witness_job(struct witness *witness, slot_id slot, struct bytes id);
 void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index, const struct command *whole);
 /* node_marks.c: whether an erasure has begun in the slot since the import has read the marks. */
@@ -199,6 +208,12 @@ bool witness_refuses_original(const struct witness_channel *channel, const struc
 /* node_hidden.c */
 void witness_note_limits(struct witness_slot *slot); /* after each entry */
 /* Whether the message has expired by its ttl, or by any limit that its channel has had. */
+/* A message or hole with this timestamp is about to be appended. */
+void witness_end_idleness(const struct witness_slot *slot, struct witness_channel *channel, uint64_t index,
+                          uint64_t timestamp_ms);
+void witness_drop_gaps(struct witness *witness, slot_id slot, uint64_t index, const struct command *command);
+/* Whether the message is from before an idle gap that max_idle covers, and has expired by now_ms. */
+bool witness_is_before_gap(const struct witness_channel *channel, uint64_t seq, uint64_t idle_ms, uint64_t now_ms);
 bool witness_may_have_expired(const struct witness_channel *channel, uint64_t seq, uint64_t now_ms);
 /* node_expiry.c */
 uint64_t witness_lowest(uint64_t limit, uint64_t other); /* 0: no limit */

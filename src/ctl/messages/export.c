@@ -36,6 +36,7 @@ struct export
     /* The channel that is being exported: */
     const struct ctl_channel *channel; /* borrowed */
     const json_t *listed_description;  /* borrowed; the channel's item in the reply to /v1/channels, or NULL */
+    uint64_t expired_by_ms;            /* of the page that is being written; 0: it has none */
     uint64_t to_seq;                   /* the last seq to export; 0: not known yet */
     int code;
 };
@@ -143,6 +144,8 @@ static void write_item(const struct ctl_item *item, void *arg)
             export->damaged_count += item->end + 1 - item->start;
         buf_printf(line, ",\"%s\":{\"start_seq\":%" PRIu64 ",\"end_seq\":%" PRIu64 "}",
                    strcmp(item->gap, "deleted") == 0 ? "deleted_range" : "skipped_range", item->start, item->end);
+        if (strcmp(item->gap, "deleted") == 0 && export->expired_by_ms != 0)
+            jwrite_member_u64(line, "expired_by", export->expired_by_ms);
     }
 
     if (item->end == export->to_seq)
@@ -196,6 +199,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
     const struct ctl_flags *flags = &export->ctl->flags;
     uint64_t from_seq = flags->has_from_seq ? flags->from_seq : 1;
     export->channel = channel;
+    export->expired_by_ms = 0;
     export->to_seq = flags->has_to_seq ? flags->to_seq : 0;
 
     /* The limits come first, because an import must let the channel override the rules before they delete a message. */
@@ -220,6 +224,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
             export->to_seq = last_seq;
 
         export->expired_count += client_json_u64(page, "expired_count", 0);
+        export->expired_by_ms = client_json_u64(page, "expired_by", 0);
 
         /* next_seq is the first seq after the page. */
         uint64_t next_seq = ctl_each_seq(page, from_seq, write_item, export);

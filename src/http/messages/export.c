@@ -27,13 +27,17 @@ struct export
     struct stream_query reads;
 };
 
-/* Writes the line for a range of seqs without readable messages. `what` is the name of its only member. */
-static void write_missing_range(struct buf *out, const char *what, struct range range)
+/* Writes the line for a range of seqs without readable messages. `what` is the name of its member. hidden_ms is as
+ * in struct msg_page. */
+static void write_missing_range(struct buf *out, const char *what, struct range range, uint64_t hidden_ms)
 {
     buf_printf(out, "{\"%s\":{", what);
     jwrite_member_u64(out, "start_seq", range.start);
     jwrite_member_u64(out, "end_seq", range.end);
-    buf_append_string(out, "}}\n");
+    buf_put_u8(out, '}');
+    if (hidden_ms != 0)
+        jwrite_member_u64(out, "expired_by", hidden_ms);
+    buf_append_string(out, "}\n");
 }
 
 /* Writes the messages of a page, and adds them to the totals. Each deleted or damaged range comes before the first
@@ -48,12 +52,12 @@ static void write_page(struct export *export, const struct msg_page *page, struc
         while (next_deleted < page->deleted_count && page->deleted[next_deleted].start < next_seq) {
             struct range range = page->deleted[next_deleted++];
             export->deleted += range.end - range.start + 1;
-            write_missing_range(out, "deleted_range", range);
+            write_missing_range(out, "deleted_range", range, page->hidden_ms);
         }
         while (next_damaged < page->damaged_count && page->damaged[next_damaged].start < next_seq) {
             struct range range = page->damaged[next_damaged++];
             export->damaged += range.end - range.start + 1;
-            write_missing_range(out, "damaged_range", range);
+            write_missing_range(out, "damaged_range", range, /* hidden_ms */ 0);
         }
         if (is_end)
             break;

@@ -389,6 +389,19 @@ static enum err read_import_members(struct request *req, struct message_input *i
     return err == OK ? OK : fail_with_why(req, item, &why);
 }
 
+/* A hole with the member `expired_by` stands for messages that its source has only hidden, by a clock that may be wrong.
+ * A hole can never be filled, so this cluster must be sure that the time has come. */
+static enum err check_expired_by(struct request *req, const struct jvalue *object, struct why *why)
+{
+    uint64_t expired_ms = 0;
+    enum err err = read_time_member(object, "expired_by", &expired_ms, why);
+    if (err != OK || expired_ms < node_trusted_ms(http_node(req->http)) + MESSAGE_AHEAD_MS)
+        return err;
+    return why_set(why, ERR_TIMESTAMP_IN_FUTURE,
+                   "'expired_by' has not come here, so the export may lack messages: export again with right clocks, "
+                   "or wait until the alarm clock_jumped of this cluster ends");
+}
+
 /* Parses an item of an import that is a hole, such as {"deleted_range":{"start_seq":3,"end_seq":5}}. `object` is the
  * whole item. `hole` is its member 'deleted_range' or, for seqs that were never used, 'skipped_range'. The client needs
  * the role `delete` for either. */
@@ -402,7 +415,7 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     /* Refuse members that make sense only for a message, such as a payload. */
     for (const struct jvalue *member = object->first; member != NULL; member = member->next)
         if (member != hole && member->kind != JVALUE_NULL &&
-            !words_has("channel_type channel_id timestamp import_position", member->key))
+            !words_has("channel_type channel_id timestamp import_position expired_by", member->key))
             return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%.*s' cannot be used together", name,
                            (int)member->key.len, (const char *)member->key.data);
 
@@ -424,6 +437,8 @@ static enum err read_hole(struct request *req, struct message_input *item, const
         err = read_time_member(object, "timestamp", &original->timestamp_ms, why);
     if (err == OK)
         err = read_import_position(req, object, &original->import_position, why);
+    if (err == OK)
+        err = check_expired_by(req, object, why);
     return err == OK ? access_check_member(req, item->channel, name, ROLE_DELETE, why) : err;
 }
 
@@ -469,6 +484,11 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
         hole = json_fields_find(value, "skipped_range");
     if (hole != NULL)
         return read_hole(req, item, value, hole, &why) == OK ? OK : fail_with_why(req, item, &why);
+
+    if (json_fields_find(value, "expired_by") != NULL) {
+        why_set(&why, ERR_BAD_PARAMETER, "'expired_by' needs 'deleted_range'");
+        return fail_with_why(req, item, &why);
+    }
 
     err = read_payload(req, item, value);
     if (err == OK)

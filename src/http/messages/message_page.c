@@ -346,6 +346,8 @@ static void reply_page(struct request *req, const struct page_state *state, cons
     delete_reply_write_ranges(out, "deleted", page->deleted, page->deleted_count);
     if (page->hidden_count > 0)
         jwrite_member_u64(out, "expired_count", page->hidden_count);
+    if (page->hidden_ms != 0)
+        jwrite_member_u64(out, "expired_by", page->hidden_ms);
     if (page->damaged_count > 0)
         delete_reply_write_ranges(out, "damaged", page->damaged, page->damaged_count);
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Supports the automatic deletion of old messages. The retention scheduler (node/upkeep/expiry.c) decides when to check
  * a channel for such messages, and this file notifies it of changes. This file also applies two commands: RULES
- * replaces the retention rules and legal holds of a slot, and DROP_TTLS removes rows from the ttl index.
+ * replaces the retention rules and legal holds of a slot, and DROP_TTLS removes ttl rows and idle gaps.
  *
  * No row stores when a channel is due for a retention check: the scheduler on the leader keeps that in memory. The
  * scheduler is notified of the few changes that can make a channel due earlier: a message with a ttl, a message in
- * an empty channel, a message that exceeds a size limit, new limits, and new rules or holds. A delete never makes a
- * channel due earlier. */
+ * an empty or idle channel, a message that exceeds a size limit, new limits, and new rules or holds. A delete never
+ * makes a channel due earlier. */
 #include "msg/apply/expiry.h"
 
 #include <stdlib.h>
@@ -188,6 +188,23 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
         notify(msg, slot->id, due);
 }
 
+void expiry_end_idleness(struct msg *msg, struct slot *slot, struct head *head, const struct entry *entry,
+                         uint64_t timestamp_ms)
+{
+    bool has_level_3 = (entry->command->flags & COMMAND_DATED) != 0;
+    if (slot->rules.count == 0 || !has_level_3 || head->last_seq == head->row.deleted_count)
+        return;
+
+    uint64_t idle_ms = limits_in_force(slot, head).max_idle_ms;
+    uint64_t over_ms = MAX(head->last_timestamp_ms + idle_ms, head->row.created_ms + MIN(idle_ms, MSG_IMPORT_MS));
+    if (idle_ms == 0 || over_ms >= timestamp_ms || holds_covering(&slot->rules.holds, head->channel) != NULL)
+        return;
+
+    head->row.gap = (struct idle_gap){head->last_seq, over_ms - idle_ms, timestamp_ms};
+    head_put_row(msg, slot, head, entry->index);
+    expiry_request_check(msg, slot->id, head->channel);
+}
+
 void expiry_request_check(struct msg *msg, uint32_t slot, struct channel channel)
 {
     notify(msg, slot, (struct msg_due){.channel = channel, .due_ms = DUE_NOW, .ttl_from_ms = MSG_NEVER});
@@ -295,12 +312,27 @@ enum err drop_ttls_cache_heads(struct msg *msg, struct slot *slot, const struct 
     return err;
 }
 
+static enum err drop_gap(struct msg *msg, struct slot *slot, const struct entry *entry, const struct command_ttl *gap,
+                         struct why *why)
+{
+    struct head *head;
+    enum err err = head_get(msg, slot, gap->channel, &head, why);
+    if (err == OK && head->row.gap.last_seq != 0 && head->row.gap.until_ms == gap->expires_ms) {
+        head->row.gap = (struct idle_gap){0};
+        head_put_row(msg, slot, head, entry->index);
+    }
+    return err;
+}
+
 enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_drop_ttls *drop = &entry->command->drop_ttls;
 
     enum err err = drop_ttls_cache_heads(msg, slot, drop, why);
     for (uint32_t i = 0; err == OK && i < drop->count; i++)
-        store_remove_ttl(msg->batch, slot->id, drop->rows[i].channel, drop->rows[i].expires_ms, drop->rows[i].seq);
+        if (drop->rows[i].seq == 0)
+            err = drop_gap(msg, slot, entry, &drop->rows[i], why);
+        else
+            store_remove_ttl(msg->batch, slot->id, drop->rows[i].channel, drop->rows[i].expires_ms, drop->rows[i].seq);
     return err;
 }

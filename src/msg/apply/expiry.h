@@ -32,6 +32,9 @@ struct retention limits_in_force(const struct slot *slot, const struct head *hea
  * retention scheduler if the channel may now need an earlier check. `head` must already include the message. */
 void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,
                         const struct row_message *row);
+/* Stores the channel's idle gap, if a message or hole with this timestamp ends one. Call it before `head` includes that. */
+void expiry_end_idleness(struct msg *msg, struct slot *slot, struct head *head, const struct entry *entry,
+                         uint64_t timestamp_ms);
 /* Notifies the leader that the channel is due for a check now. An empty id stands for all channels of the slot. */
 void expiry_request_check(struct msg *msg, uint32_t slot, struct channel channel);
 /* Passes the notifications of the open batch to msg_take_due. Call it after the batch was written. */

@@ -3,7 +3,11 @@
  *
  * view_hides (view.h) tests one message, and every read of a message asks it. Counts read no messages. They find the
  * old ones by a binary search, and those with a ttl in the ttl index. The channel's head remembers when there can first
- * be any, so that a count usually reads nothing for them. */
+ * be any, so that a count usually reads nothing for them.
+ *
+ * A send to an idle channel neither saves nor deletes its messages, because its clock may be wrong. It stores the idle
+ * gap, and they expire as if it had not come. If the leader then finds the time before that point, the clock was wrong
+ * or the limit is longer now, and it drops the gap (retention.c). */
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
@@ -17,6 +21,20 @@ uint64_t view_idle_since_ms(const struct view *view, bool is_restored)
     return is_restored ? MAX(since_ms, view->began_ms) : since_ms;
 }
 
+bool view_has_gap(const struct view *view)
+{
+    return view->row.gap.last_seq > view->row.first_deleted_end;
+}
+
+bool view_is_gap_over(const struct view *view, uint64_t idle_ms, bool is_restored, uint64_t now_ms)
+{
+    const struct idle_gap *gap = &view->row.gap;
+    uint64_t since_ms = gap->since_ms;
+    if (is_restored && view->began_ms <= gap->until_ms) /* as in view_idle_since_ms */
+        since_ms = MAX(since_ms, view->began_ms);
+    return view_has_gap(view) && idle_ms != 0 && since_ms + idle_ms < MIN(gap->until_ms, now_ms);
+}
+
 static enum err set_cutoffs(struct view *view, struct lifetime lifetime, struct why *why)
 {
     uint64_t now_ms = view->hiding.now_ms, idle_ms = lifetime.max_idle_ms;
@@ -28,10 +46,16 @@ static enum err set_cutoffs(struct view *view, struct lifetime lifetime, struct 
     if (idle_ms == 0)
         return OK;
 
+    view->hides_idle = view_is_gap_over(view, idle_ms, lifetime.is_restored, now_ms);
+    if (view->hides_idle)
+        view->age_cutoff_ms = MAX(view->age_cutoff_ms, view->row.gap.until_ms);
+
     enum err err = view_load_bounds(view, why);
     bool is_protected = view->row.created_ms + MIN(idle_ms, MSG_IMPORT_MS) >= now_ms;
-    if (err == OK && !is_protected && view_idle_since_ms(view, lifetime.is_restored) + idle_ms < now_ms)
+    if (err == OK && !is_protected && view_idle_since_ms(view, lifetime.is_restored) + idle_ms < now_ms) {
+        view->hides_idle = true;
         view->age_cutoff_ms = UINT64_MAX;
+    }
     return err;
 }
 

@@ -5,7 +5,7 @@
  * If the selection names users, the index of users gives their channels, and each channel is read from the first
  * message of these users on. Otherwise all channels that match are read. Log indexes and timestamps ascend with the
  * seqs, so the search in a channel begins with a binary search for since_ms, and ends at the first message that reaches
- * below_index or before_ms. */
+ * below_index or before_ms. A delete does not believe timestamps that are in the future (future.c). */
 #include <stdlib.h>
 #include <string.h>
 
@@ -33,6 +33,8 @@ struct selected_search {
     uint64_t selected_count;
     uint64_t answer_bytes;    /* the size of the messages that were copied into the answer */
     struct view *view;        /* tells which messages are hidden; NULL: none is */
+    struct view *dating;      /* tells when messages from the future were sent; NULL: their timestamps count */
+    struct why undated_why;   /* with ret->has_undated */
     bool lists_channels_only; /* list the selected channels only, without reading messages */
 };
 
@@ -68,12 +70,51 @@ static bool has_reached_limit(const struct selected_search *walk)
     return walk->examined_rows >= rows_max || is_at_limit || walk->answer_bytes >= max_bytes;
 }
 
+/* The period of a selection as seqs, in a channel that has messages from the future. */
+struct period {
+    bool is_set; /* otherwise timestamps count */
+    struct sent_before since, before;
+};
+
+/* A damaged last message leaves *ret unset: the scan decides what a damaged row means. */
+static enum err find_period(const struct selected_search *walk, struct channel name, struct period *ret)
+{
+    const struct selection *selection = &walk->query->selection;
+    struct view *view = walk->dating;
+    *ret = (struct period){.before = {MSG_SEQ_MAX, MSG_SEQ_MAX}};
+    if (view == NULL)
+        return OK;
+
+    enum err err = view_move_to_channel(view, name, /* why */ NULL);
+    if (err == OK)
+        err = view_load_bounds(view, /* why */ NULL);
+    if (err != OK || !view_has_future(view))
+        return err == ERR_CORRUPT ? OK : err;
+
+    ret->is_set = true;
+    if (selection->since_ms != 0)
+        err = view_find_sent_before(view, selection->since_ms, &ret->since, /* why */ NULL);
+    if (err == OK && selection->before_ms != 0)
+        err = view_find_sent_before(view, selection->before_ms, &ret->before, /* why */ NULL);
+    return err;
+}
+
 /* Whether a message is too new for the query. All later messages of its channel are then too new as well. */
-static bool is_too_new(const struct msg_selection_query *query, const struct row_message *row)
+static bool is_too_new(const struct msg_selection_query *query, const struct period *period, uint64_t seq,
+                       const struct row_message *row)
 {
     if (query->below_index != 0 && message_id_log_index(row->message_id) >= query->below_index)
         return true;
+    if (period->is_set)
+        return seq > period->before.maybe_seq;
     return query->selection.before_ms != 0 && row->timestamp_ms >= query->selection.before_ms;
+}
+
+/* Returns the seqs around `seq` of which it is not known whether they are in the period. The end is 0 if that is known. */
+static struct range find_undated(const struct period *period, uint64_t seq)
+{
+    const struct sent_before *edge = seq <= period->since.maybe_seq ? &period->since : &period->before;
+    return seq > edge->sure_seq ? (struct range){edge->sure_seq + 1, edge->maybe_seq} : (struct range){0};
 }
 
 /* Adds seq to the channel's ranges. Returns false if that would need more ranges than one delete can have. */
@@ -196,7 +237,15 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
 
     struct deleted_ranges deleted_ranges;
     bool has_no_row = false;
-    enum err err = walk->query->selection.since_ms == 0 ? OK : skip_older(walk, name, &seq);
+    struct period period;
+    enum err err = find_period(walk, name, &period);
+    if (err != OK)
+        return allow_damage(walk, err);
+
+    if (period.is_set)
+        seq = MAX(seq, period.since.sure_seq + 1);
+    else if (walk->query->selection.since_ms != 0)
+        err = skip_older(walk, name, &seq);
     if (err == OK && walk->view != NULL)
         err = view_move_to_channel(walk->view, name, /* why */ NULL);
     if (err == OK && walk->view != NULL)
@@ -211,12 +260,19 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
                                                             MSG_SEQ_MAX, /* descending */ false));
     while (deleted_ranges_next_message(&deleted_ranges, iter, &seq)) {
         const struct row_message *row = store_iter_message(iter);
-        if (is_too_new(walk->query, row))
+        if (is_too_new(walk->query, &period, store_iter_number(iter), row))
             break;
 
         struct bytes users = walk->query->selection.from_uid;
         bool is_selected = (users.len == 0 || selection_has_user(users, row->body.from_uid)) &&
                            row->timestamp_ms >= walk->query->selection.since_ms;
+
+        struct range undated = find_undated(&period, store_iter_number(iter));
+        if (is_selected && undated.end != 0) {
+            is_selected = false;
+            ret->has_undated = true;
+            (void)view_refuse_undated(walk->dating, undated, &walk->undated_why);
+        }
 
         /* If the answer has no room for this message, stop. The next query begins with it. */
         ret->more = has_reached_limit(walk);
@@ -538,8 +594,12 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
                         .rules = &walk.rules};
     store_value_init(&view.value);
     store_value_init(&view.scratch);
+    /* The witness of an older job may judge by timestamps, and would never agree. */
+    bool is_of_job = query->below_index != 0, is_dry_run = !is_of_job && query->wants == MSG_SELECTED_COUNTS;
     if (query->hides_expired)
         walk.view = &view;
+    else if (selection_has_times(&query->selection) && (!is_of_job || query->selection.has_level_3))
+        walk.dating = &view;
 
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
     if (err == OK)
@@ -552,6 +612,8 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
 
     if (err != OK)
         return why_set(why, err, "cannot read the selected messages in slot %u", query->slot);
+    if (found.has_undated && is_dry_run)
+        return why_set(why, ERR_CONFLICT, "%s", walk.undated_why.text);
     found.applied_index = applied.index;
     *ret = found;
     return OK;

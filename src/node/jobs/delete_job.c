@@ -8,7 +8,8 @@
  * DELETING to FORGETTING if it must also forget the emptied channels, then to CONFIRMING, in which another replica
  * makes the scan (witness.h), to CLEAN (its END is due) and ENDING. An erasure without a witness waits in CONFIRMING
  * for a check of the slot's rows instead (upkeep/self_check.h). A scan skips the channels that are under a legal
- * hold. If the last scan of a state has left work undone for that reason, the job ends with the result "held".
+ * hold. If the last scan of a state has left work undone for that reason, the job ends with the result "held". If it has met
+ * messages that may or may not be in its period (msg/query/future.c), the job deletes all others, and is cancelled.
  *
  * The node runs one step at a time. A scan skips damaged rows, and its job does not end until they are repaired. All
  * progress is kept in memory: a new leader reads the running jobs from the store, and begins each again, but finds only
@@ -69,6 +70,7 @@ struct scan {
     uint64_t next_seq;
     bool has_found;  /* some step has found messages or channels */
     bool has_damage; /* some step has skipped damaged rows */
+    bool has_undated;
     struct left_behind held;
 };
 
@@ -94,6 +96,7 @@ struct running_job {
     struct forget_plan *plan;  /* FORGETTING: owned; NULL if it is used up, or while the lookup owns it */
     raft_index searched_index; /* applied when FORGETTING began. Its scans may have missed what later entries emptied */
     uint64_t damage_retry_ms;  /* if damaged rows hold the job up, its next step waits until this time; else 0 */
+    bool has_undated;          /* its last scan for messages has left some that may be in its period */
     bool is_disputed;          /* the witness has found something, and no scan of this node has since */
 
     uint64_t deletes, messages, last_delete_index; /* after DELETING: the totals for its END */
@@ -519,6 +522,8 @@ static void find_messages_done(struct group *group, struct lookup *lookup)
      * final scan. job->scan is zeroed when a scan ends, so job->held keeps a copy. */
     job->scan.held.messages += lookup->held_messages;
     job->held.messages = job->scan.held.messages;
+    job->scan.has_undated |= found->has_undated;
+    job->has_undated = job->scan.has_undated;
 
     /* If the scan ends here and has skipped damaged rows, delay the next scan, to give the repair some time. */
     if (!found->more)
@@ -821,7 +826,8 @@ static void start_step(struct group *group, struct lookup *lookup, struct runnin
                                                  .limit = NODE_JOB_STEP_DELETES, /* messages to return */
                                                  .below_index = job->begin_index,
                                                  .next = next,
-                                                 .next_seq = job->scan.next_seq};
+                                                 .next_seq = job->scan.next_seq,
+                                                 .hiding = node_hiding(group->node)};
 
     /* job->plan has the FORGET commands that an earlier step has found but not yet proposed, or is NULL. The lookup
      * owns the plan while it runs. */
@@ -893,6 +899,11 @@ static enum err propose_end(struct group *group, const struct running_job *job)
                                              .held_messages = job->held.messages}};
     if (!job->wants_forget && node_level_is_reached(group->node, WIRE_LEVEL_2))
         command.flags = COMMAND_KEEPS_NAMED;
+    if (job->has_undated) {
+        log_warn("node", "a delete job is cancelled for messages with timestamps of a wrong clock, see its dry run",
+                 "slot=%u", group->slot);
+        command = (struct command){.kind = COMMAND_DELETE_JOB, .delete_job = {DELETE_JOB_CANCEL, job->id}};
+    }
     return route_propose_own(group, &command, &(struct raft_pos){0});
 }
 

@@ -45,8 +45,10 @@ struct hiding node_hiding(const struct node *node)
         offset_ms = MAX(offset_ms, own_ms);
 
     bool lags = offset_ms > atomic_load(&clock->expiry_offset_ms) + TIME_LAG_MS;
-    return (struct hiding){.now_ms = (uint64_t)MAX(boot_ms + offset_ms, 1),
-                           .deletes_lag = lags || !time_is_confirmed(node)};
+    uint64_t now_ms = (uint64_t)MAX(boot_ms + offset_ms, 1);
+    return (struct hiding){.now_ms = now_ms,
+                           .deletes_lag = lags || !time_is_confirmed(node),
+                           .unsure_ms = time_is_known(node) ? atomic_load(&clock->unsure_ms) : now_ms};
 }
 
 bool time_is_known(const struct node *node)

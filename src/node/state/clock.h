@@ -21,13 +21,13 @@ enum {
 struct node_clock {
     atomic_int_fast64_t offset_ms;
     atomic_int_fast64_t expiry_offset_ms, floor_offset_ms; /* time/expiry_time.c */
+    atomic_uint_fast64_t unsure_ms;                        /* likewise; a Unix time */
     atomic_int_fast64_t pending_offset_ms; /* of the majority while its step is pending, else TIME_NO_OFFSET */
     /* of this node's own clock when a majority confirmed the time; TIME_NO_OFFSET: none does */
     atomic_int_fast64_t judged_offset_ms;
     atomic_bool is_confirmed; /* see time_is_confirmed */
     atomic_bool is_known;     /* see time_is_known */
     bool is_lacking;          /* see time_is_lacking */
-    uint64_t unsure_ms;       /* time/expiry_time.c */
 };
 
 /* Returns whether this node may timestamp a command. False after the start until a majority of the clocks has

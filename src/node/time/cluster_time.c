@@ -264,7 +264,7 @@ static void publish_times(struct node *node)
     atomic_store(&node->clock.offset_ms, MAX(time->offset_ms, floor_offset_ms));
     atomic_store(&node->clock.floor_offset_ms, floor_offset_ms);
     atomic_store(&node->clock.expiry_offset_ms, expiry_offset_ms);
-    node->clock.unsure_ms = expiry->unsure_ms;
+    atomic_store(&node->clock.unsure_ms, expiry->unsure_ms);
 }
 
 /* Sets node->clock.is_lacking while this node has been without the time of a majority for TIME_LACK_MS (rule 5), and

@@ -516,7 +516,6 @@ static bool begin_step(struct group *group)
      * copy of scan_after's id, because the schedule may be discarded while the step runs. */
     expiry->query = (struct msg_expired_query){.slot = group->slot,
                                                .now_ms = expiry_ms,
-                                               .unsure_ms = node->clock.unsure_ms,
                                                .scans = is_scanning,
                                                .hiding = node_hiding(node),
                                                .spares_by_age = !time_is_confirmed(node)};

@@ -5,16 +5,19 @@ complete."""
 import http.client
 import json
 import subprocess
+import time
 
 from tests.lib import LETHECTL, PATIENCE, equal, wait_until
 from tests.lib.context import expect
+from tests.lib.daemon import Node
 from tests.lib.preload import Preload
 
 TITLE = "a wrong clock hides messages on every route, and loses none"
-CI_SECONDS = 25
-SECONDS = 25
+CI_SECONDS = 35
+SECONDS = 35
 MONTH = 30 * 86400
-ROOM, AGED, HELD = (f"/v1/channels/2/{name}" for name in ("room", "aged", "held"))
+ROOM, AGED, HELD, LATE = (f"/v1/channels/2/{name}" for name in ("room", "aged", "held", "late"))
+CONSUMER = "/v1/consumers/copy"
 SELECTOR = {"channel_type": 2}
 TEXTS = ["secret-1", "stays-2", "secret-3", "stays-4", "secret-5"]
 
@@ -74,7 +77,8 @@ def check_routes(node):
     dry_run = node.insist("POST", "/v1/messages:delete", {**SELECTOR, "dry_run": True}, expect=200).json
     equal(dry_run["message_count"], 6)
 
-    totals = lines(node, "GET", ROOM + "/messages:export")[-1]
+    *exported, totals = lines(node, "GET", ROOM + "/messages:export")
+    equal(["expired_by" in line for line in exported], [True, False, True, False, True])
     equal((totals["message_count"], totals["expired_count"]), (2, 3))
     *exported, totals = lines(node, "POST", "/v1/messages:export", SELECTOR)
     equal((sorted(texts(exported)), totals["expired_count"]), (["held", *shown], 4))
@@ -85,6 +89,42 @@ def check_routes(node):
     equal(len(node.insist("POST", "/channel/messagesync", pull, expect=200).json["messages"]), 2)
     node.ask("POST", ROOM + "/deletes", {"before": "-1d"}, expect=503)
     return page["position"]
+
+
+def is_stamped_ahead(node: Node) -> bool:
+    sent = node.insist("POST", "/v1/channels/1/probe/messages", {"payload": "x"}, expect=201).json
+    return bool(sent["timestamp"] / 1000 > time.time() + MONTH / 2)
+
+
+def copy_room(source: Node, target: Node) -> subprocess.CompletedProcess[str]:
+    exported = subprocess.check_output([LETHECTL, "--server", source.address, "export", "2/room", "--quiet"], text=True)
+    command = [LETHECTL, "--server", target.address, "import", "-"]
+    return subprocess.run(command, input=exported, capture_output=True, text=True, check=False)
+
+
+def confirm_a_later_delete(node: Node) -> None:
+    """A consumer passes the hidden messages, and confirms a delete that follows them."""
+    node.insist("POST", ROOM + "-2/messages", {"payload": "wrong"}, expect=201)
+    cursor = node.insist("PUT", CONSUMER, {"channel_prefix": "room"}, expect=200).json["cursor"]
+    delete_id = node.insist("DELETE", ROOM + "-2/messages/1", expect=200).json["delete_id"]
+    feed = Stream(node, f"/v1/changes?cursor={cursor}&channel_prefix=room")
+    feed.read_until(lambda data: data.get("caught_up")).connection.close()
+    node.insist("PUT", CONSUMER, {"channel_prefix": "room", "cursor": feed.cursor}, expect=200)
+    equal(node.insist("GET", f"/v1/deletes/{delete_id}", expect=200).json["confirmed_everywhere"], True)
+
+
+def check_deletes_by_time(node: Node, unsure_ms: int) -> None:
+    """The message of LATE has a timestamp in the future. The nodes cannot tell whether it was sent before unsure_ms."""
+    selector = {"channel_id": "late", "before": unsure_ms}
+    for path, body in (LATE + "/deletes", {"before": unsure_ms}), ("/v1/messages:delete", selector | {"dry_run": True}):
+        expect(b"messages 1 to 1 " in node.ask("POST", path, body, expect=409).body, "no seqs are named")
+    job = "/v1/jobs/" + node.insist("POST", "/v1/messages:delete", selector, expect=202).json["id"]
+    wait_until(lambda: node.insist("GET", job, expect=200).json["state"] != "running", PATIENCE, "the job ends")
+    equal(node.insist("GET", job, expect=200).json["state"], "cancelled")
+
+    for body in {"before": "-1d"}, {"since": "-1ms"}:
+        equal(node.insist("POST", LATE + "/deletes", body, expect=200).json["deleted_count"], 0)
+    equal(node.insist("POST", LATE + "/deletes", {"before": "-1ms"}, expect=200).json["deleted_count"], 1)
 
 
 def run(context):
@@ -120,6 +160,15 @@ def run(context):
     )
     equal((named["channel_count"], named["empty_channel_count"]), (1, 0))
 
+    wait_until(lambda: is_stamped_ahead(first), PATIENCE, "the nodes follow the clocks")
+    first.insist("POST", LATE + "/messages", {"payload": "late"}, expect=201)
+    confirm_a_later_delete(first)
+    copy = context.extra_node("copy")
+    copy.start()
+    refused = copy_room(first, copy.wait_ready())
+    expect(refused.returncode != 0 and "export again" in refused.stderr, f"holes were imported: {refused}")
+
+    unsure_ms = time.time_ns() // 1000000
     for preload in preloads:
         preload.clock(0)
     for position in positions:
@@ -131,4 +180,12 @@ def run(context):
         stream.read_until(lambda data: data.get("payload") == TEXTS[-1])
         equal(stream.texts[-len(TEXTS) :], TEXTS)
         stream.connection.close()
+    stored = first.insist("GET", CONSUMER, expect=200).json["cursor"]
+    feed = Stream(first, f"/v1/changes?cursor={stored}&channel_prefix=room")
+    equal(feed.read_until(lambda data: data.get("caught_up")).texts, TEXTS)
+    feed.connection.close()
+
+    equal(copy_room(first, copy).returncode, 0)
+    equal(texts(copy.insist("GET", ROOM + "/messages", expect=200).json["messages"]), TEXTS)
+    check_deletes_by_time(first, unsure_ms)
     equal(first.insist("POST", "/v1/messages:count", SELECTOR, expect=200).json["message_count"], 7)

@@ -587,14 +587,48 @@ START_TEST(a_reader_goes_back_only_if_hidden_messages_return)
 }
 END_TEST
 
+static uint64_t count_shown(struct rig *rig, uint64_t now_ms)
+{
+    return sync_room(rig, (struct msg_position){0}, (struct hiding){.now_ms = now_ms}).messages_count;
+}
+
+/* In the second round, the limit becomes longer than the gap before the messages are deleted. */
+START_TEST(only_a_longer_limit_saves_the_messages_before_an_idle_gap)
+{
+    for (int is_longer = 0; is_longer <= 1; is_longer++) {
+        struct rig rig;
+        begin(&rig);
+        ck_assert(set_rule(&rig, 1, (struct retention){.max_idle_ms = DAY_MS}));
+        send_with_ttl(&rig, NO_TTL);
+
+        uint64_t now_ms = rig.time_ms = START_MS + 2 * DAY_MS;
+        const struct message_body message = message_from("x", "ann", NULL);
+        const struct command_part part = {.channel = channel_of("room"), .messages = &message, .messages_count = 1};
+        rig_run(&rig, room_slot(), (struct command){COMMAND_APPEND, .flags = COMMAND_DATED, .append = {&part, 1}});
+        ck_assert_uint_eq(count_shown(&rig, now_ms), 1);
+
+        if (is_longer)
+            ck_assert(set_rule(&rig, 2, (struct retention){.max_idle_ms = 3 * DAY_MS}));
+        struct msg_expired_channel planned = look(&rig, now_ms);
+        ck_assert_uint_eq(planned.commands_count, 1);
+        rig_run(&rig, room_slot(), planned.commands[0]);
+        ck_assert(set_rule(&rig, 3, (struct retention){.max_idle_ms = DAY_MS}));
+        ck_assert_uint_eq(count_shown(&rig, now_ms), is_longer ? 2 : 1);
+        ck_assert_uint_eq(read_room(&rig).first_seq, is_longer ? 1 : 2);
+        ck_assert_uint_eq(look(&rig, now_ms).commands_count, 0);
+        rig_close(&rig);
+    }
+}
+END_TEST
+
 Suite *suite_expiry(void)
 {
-    return UNIT_SUITE("expiry", 60, each_message_goes_at_its_own_ttl, a_damaged_ttl_does_not_keep_later_messages,
-                      a_forgotten_channel_leaves_no_ttls, an_idle_channel_loses_against_a_send,
-                      a_rule_that_has_changed_does_nothing_by_an_old_plan,
-                      a_restored_channel_is_idle_from_the_restore_on, a_channel_is_not_idle_during_its_import,
-                      a_look_that_leaves_work_says_so, a_look_that_stops_at_many_edits_says_so,
-                      a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
-                      lifting_a_hold_counts_each_message_once, hidden_messages_push_no_other_out,
-                      a_count_follows_new_ttls_and_rules, a_reader_goes_back_only_if_hidden_messages_return);
+    return UNIT_SUITE(
+        "expiry", 60, each_message_goes_at_its_own_ttl, a_damaged_ttl_does_not_keep_later_messages,
+        a_forgotten_channel_leaves_no_ttls, an_idle_channel_loses_against_a_send,
+        a_rule_that_has_changed_does_nothing_by_an_old_plan, a_restored_channel_is_idle_from_the_restore_on,
+        a_channel_is_not_idle_during_its_import, a_look_that_leaves_work_says_so,
+        a_look_that_stops_at_many_edits_says_so, a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
+        lifting_a_hold_counts_each_message_once, hidden_messages_push_no_other_out, a_count_follows_new_ttls_and_rules,
+        a_reader_goes_back_only_if_hidden_messages_return, only_a_longer_limit_saves_the_messages_before_an_idle_gap);
 }

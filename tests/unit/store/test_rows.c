@@ -69,8 +69,9 @@ START_TEST(a_channel_is_read_as_it_was_written)
 {
     struct fixture f;
     fixture_open(&f, _i);
-    struct row_channel row = {11, 12,          13,           14, {15, {16, 17}}, 18, 19,       22,
-                              20, TEXT("ret"), TEXT("skip"), 21, {23, 24},       25, {26, 27}, {28, 29, {30, 31}}};
+    struct row_channel row = {
+        11, 12,       13, 14,       {15, {16, 17}},     18,          19, 22, 20, TEXT("ret"), TEXT("skip"),
+        21, {23, 24}, 25, {26, 27}, {28, 29, {30, 31}}, {32, 33, 34}};
     struct row_channel got;
     struct store_value value;
     store_value_init(&value);
@@ -88,6 +89,7 @@ START_TEST(a_channel_is_read_as_it_was_written)
     ck_assert_uint_eq(got.delete_version, 20);
     ck_assert_uint_eq(got.edited_count, 22);
     ck_assert(got.import_position.time_ms == 23 && got.import_position.count == 24);
+    ck_assert(got.gap.last_seq == 32 && got.gap.since_ms == 33 && got.gap.until_ms == 34);
     assert_bytes(got.retention, row.retention);
     assert_bytes(got.skipped, row.skipped);
     assert_err(store_get_channel(f.store, NULL, 63, channel_of(254, "c"), &value, &got), ERR_NOT_FOUND);
