@@ -13,6 +13,7 @@
 #   TESTED_ROCKSDB=x.y        build with this version of RocksDB, in order to test it (see src/store/README.md)
 #   ROCKSDB=system|release    the system's RocksDB, or that of `make rocksdb` (default for packages and some benchmarks)
 #   ROCKSDB_LIBS=flags        link with these in place of the system's -lrocksdb
+#   UTF8PROC_LIBS=flags       likewise for -lutf8proc
 #   T=module                  with `make unit`: only the tests of this module; also module/suite, module/test
 #   CC AR PKG_CONFIG          the tools; CPPFLAGS, CFLAGS, LDFLAGS and LDLIBS follow our flags, so they override them
 #   CROSS_COMPILE=prefix      prefix of these tools for a cross build, such as aarch64-linux-gnu-
@@ -107,6 +108,7 @@ FOLDER_load := tests/bench/load
 PACKAGES_base := zlib libxxhash
 PACKAGES_text := jansson
 PACKAGES_store = $(ROCKSDB_$(ROCKSDB)) libcrypto
+PACKAGES_msg := libutf8proc
 PACKAGES_backup := libzstd
 PACKAGES_certificate := libcrypto
 PACKAGES_net := libevent_core libevent_pthreads libevent_openssl libssl libcrypto
@@ -135,7 +137,9 @@ ROCKSDB_release = $(or $(ROCKSDB_FOLDER),$(error the release build of RocksDB ha
 ROCKSDB_FOLDER ?= $(call once,ROCKSDB_FOLDER,$(shell CROSS_COMPILE='$(CROSS_COMPILE)' scripts/release-rocksdb))
 ROCKSDB_VERSION = $(call once,ROCKSDB_VERSION,$(shell $(PKG_CONFIG) --modversion $(ROCKSDB_$(ROCKSDB))))
 ROCKSDB_LIBS ?= -lrocksdb
-libs = $(patsubst -lrocksdb,$(ROCKSDB_LIBS),$(call pkg_config,--libs,$(1))) -lm $(LDLIBS)
+UTF8PROC_LIBS ?= -lutf8proc
+libs = $(patsubst -lrocksdb,$(ROCKSDB_LIBS),$(patsubst -lutf8proc,$(UTF8PROC_LIBS),$(call pkg_config,--libs,$(1)))) \
+       -lm $(LDLIBS)
 archives = $(foreach r,$(1),$(BUILD)/lib/$(r).a)
 
 # ---- flags ------------------------------------------------------------------------------------

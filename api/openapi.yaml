@@ -1007,6 +1007,46 @@ paths:
             text/csv: {}
         default:
           $ref: '#/components/responses/Error'
+  /v1/messages:search:
+    post:
+      operationId: searchMessages
+      x-errors: [conflict]
+      tags:
+      - messages
+      summary: >-
+        Finds the messages that have all given words, the newest first.
+      description: >-
+        It scans the messages, and has no index. A reply ends at `limit` hits, at about 1 MiB, at `max_scanned`, or after
+        about a second of scanning. So it can have no hit although `more` is true: repeat the request with its
+        `next_cursor`. It gets 409 until an upgrade from 0.2.0 is finalized.
+      parameters:
+      - $ref: '#/components/parameters/consistency'
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/SearchRequest'
+            example:
+              words:
+              - hello
+              channel_type: 2
+              channel_prefix: room-
+      responses:
+        '200':
+          description: The next hits.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SearchResult'
+        default:
+          $ref: '#/components/responses/Error'
   /v1/messages:count:
     post:
       operationId: countSelectedMessages
@@ -7020,6 +7060,118 @@ components:
           last_seq:
             type: integer
             format: int64
+    SearchRequest:
+      type: object
+      description: It needs exactly one of `channel_id`, `channel_prefix` and `channels`.
+      required:
+      - words
+      additionalProperties: false
+      properties:
+        words:
+          type: array
+          minItems: 1
+          maxItems: 16
+          items:
+            type: string
+            maxLength: 256
+          description: >-
+            Words or phrases of at most 256 bytes. Each must occur in a text payload, or in a string of a JSON payload,
+            also within a longer word. Case makes no difference, nor does whether accents are composed.
+        channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+          description: needed with `channel_id`, and with `channel_prefix` if the token is limited
+        channel_id:
+          type: string
+          maxLength: 255
+          description: search in this channel
+        channel_prefix:
+          type: string
+          maxLength: 255
+          description: search in the channels whose ids begin so. More than 20,000 of them get 413
+        channels:
+          type: array
+          minItems: 1
+          maxItems: 1024
+          description: search in these channels
+          items:
+            type: object
+            required:
+            - channel_type
+            - channel_id
+            additionalProperties: false
+            properties:
+              channel_type:
+                type: integer
+                minimum: 0
+                maximum: 255
+              channel_id:
+                type: string
+        from_uid:
+          type: string
+          maxLength: 255
+          description: only messages of this user
+        payload_member:
+          type: string
+          maxLength: 256
+          description: only payloads that are JSON objects, and only the strings in their member of this name
+        since:
+          type: string
+          description: Only messages from this time on, such as -1h. A number needs no quotes.
+        before:
+          type: string
+          description: Only messages from before this time, such as -30d. A number needs no quotes.
+        limit:
+          type: integer
+          minimum: 1
+          maximum: 1000
+          description: the most hits in a reply; by default 20
+        max_scanned:
+          type: integer
+          minimum: 1
+          maximum: 1000000
+          description: reply after about this many messages were read; by default 1,000,000
+        cursor:
+          type: string
+          description: the `next_cursor` of the previous reply to the same search
+    SearchResult:
+      type: object
+      required:
+      - messages
+      - scanned_count
+      - more
+      - next_cursor
+      properties:
+        messages:
+          type: array
+          description: By `timestamp`, the latest first. Those of one time are sorted by channel, and then by falling seq.
+          items:
+            allOf:
+            - $ref: '#/components/schemas/Message'
+            - type: object
+              required:
+              - channel_type
+              - channel_id
+              properties:
+                channel_type:
+                  type: integer
+                  format: int64
+                channel_id:
+                  type: string
+        scanned_count:
+          type: integer
+          format: int64
+          description: the messages that this request has read
+        more:
+          type: boolean
+          description: Older messages are left to search. They may have no hit.
+        reached_timestamp:
+          type: integer
+          format: int64
+          description: 'with `more`: all messages after this time have been searched, in ms since 1970'
+        next_cursor:
+          type: [string, 'null']
     Selector:
       type: object
       description: >-

@@ -48,6 +48,10 @@ bench-marks: all ## measure the room that 100,000 erased users take, and an impo
 bench-routes: all ## measure the CPU time of each route for applications, and of import, export and backup (ARGS=--against=FOLDER)
 	$(Q)$(RUN_SUITE).bench.routes $(ARGS)
 
+.PHONY: bench-search
+bench-search: all $(BUILD)/bin/peer-bench ## compare the CPU time of searches with PostgreSQL's ILIKE and pg_trgm (ARGS=--scripts=ASCII)
+	$(Q)$(RUN_SUITE).bench.search $(ARGS)
+
 bench-growth: all ## measure how the costs grow with nodes, messages and slots (ARGS=--only=messages)
 	$(Q)$(RUN_SUITE).bench.growth $(ARGS)
 
@@ -84,6 +88,7 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-marks ARGS='--users 1000 --lines 1000'" \
 	    "once: bench-marks ARGS='--own-prefixes 10 --lines 1000'" \
 	    "once: bench-routes ARGS='--messages 20000 --seconds 0.1'" \
+	    "once: bench-search ARGS='--scale 0.05 --rounds 1 --scripts Chinese$(if $(BRIEF_CHAT), --only-lethe)'" \
 	    "once: bench-compare ARGS='--seconds 1 --rounds 1'" \
 	    "once: bench-chat ARGS='--millions 0.02 --rounds 1$(BRIEF_CHAT)'" \
 	    "once: bench-erasures ARGS='--gb 0.06 --count 1'" \

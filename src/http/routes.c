@@ -113,6 +113,10 @@ const struct route routes[] = {
      .parameters = "slot since_index channel_type channel_id channel_prefix operator reason include_automatic "
                    "erase since until limit cursor consistency"},
 
+    {"POST", "/v1/messages:search", "search", search_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON,
+     .parameters = "consistency", .takes = TAKES_JSON,
+     .members = "words channel_type channel_id channel_prefix channels from_uid payload_member since before limit "
+                "max_scanned cursor"},
     {"POST", "/v1/messages:count", "count_selected", selector_count_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
      .offers = JSON, .takes = TAKES_JSON, .members = SELECTOR},
     {"POST", "/v1/messages:export", "export_selected", selector_export_run, ROLE_READ | ACCESS_IN_BODY,

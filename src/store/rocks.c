@@ -392,8 +392,10 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     rocksdb_readoptions_t *special_options = NULL;
     if (rocks_must_use_cache_only(rocks))
         special_options = restrict_to_cache(read_options_new(snapshot));
-    else if (snapshot != NULL)
+    else if (snapshot != NULL || engine_spares_cache(family))
         special_options = read_options_new(snapshot);
+    if (engine_spares_cache(family))
+        rocksdb_readoptions_set_fill_cache(special_options, 0);
 
     struct rocks_key full_key;
     char *error = NULL;
@@ -452,6 +454,7 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     it->err = OK;
     it->bytes_since_check = 0;
     it->rocks = rocks;
+    is_scan |= engine_spares_cache(family);
 
     rocks_key(&it->lower, family, lower);
     rocks_key(&it->upper, family, upper);

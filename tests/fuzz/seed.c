@@ -178,6 +178,10 @@ static struct msg_query query_of(struct rng *rng, struct arena *arena, uint8_t k
             (struct feed_query){.progress = {.scan.phase = FEED_CHANNELS, .scan_channel = channel}, .max_bytes = 5};
     if (kind == MSG_QUERY_PREVIEW)
         query.preview = (struct msg_delete_request){.channel = channel, .keep = gen_number(rng)};
+    if (kind == MSG_QUERY_SEARCH) {
+        static const struct msg_place place = {5, {2, {(const uint8_t *)"room", 4}}, 9, MSG_SEARCH_CHUNK_MIN};
+        query.search = (struct msg_search_query){&place, 1, name, 1, .limit = 5, .chunk_max = 5};
+    }
     return query;
 }
 

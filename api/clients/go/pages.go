@@ -34,6 +34,7 @@ type list struct {
 	limit    int   // of all items; 0: none
 	isListed bool  // the filters name the items, and the request takes no limit
 	decoding json.Options
+	request  func(size int, cursor string) *request // in place of path, filters and start; may be nil
 }
 
 // pages returns the items of all pages. items takes them from a page, and reports whether that is from Lethe.
@@ -46,6 +47,7 @@ func (c *Client) pages[W interface{ pagingOf() paging }, T any](l list, items fu
 		size = l.limit
 	}
 	var damaged []SeqRange
+	var cursor string
 
 	s := &Stream[T]{}
 	s.read = func(ctx context.Context) ([]T, error) {
@@ -56,8 +58,12 @@ func (c *Client) pages[W interface{ pagingOf() paging }, T any](l list, items fu
 		if !l.isListed {
 			q = q.withNumber("limit", int64(size))
 		}
+		r := get(l.path, q)
+		if l.request != nil {
+			r = l.request(size, cursor)
+		}
 		var page paging
-		found, err := c.newAttempts(nil).fetch(ctx, get(l.path, q), l.decoding, func(w *W, _ http.Header) ([]T, bool) {
+		found, err := c.newAttempts(nil).fetch(ctx, r, l.decoding, func(w *W, _ http.Header) ([]T, bool) {
 			page = (*w).pagingOf()
 			found, ok := items(w)
 			return found, ok && page.More != nil && (!*page.More || page.NextCursor != "")
@@ -72,7 +78,7 @@ func (c *Client) pages[W interface{ pagingOf() paging }, T any](l list, items fu
 		size, left, s.position = min(2*size, maxPage), left-len(found), page.Position
 		damaged = append(damaged, page.Damaged...)
 		if s.isDone = !*page.More || (l.limit > 0 && left <= 0); !s.isDone {
-			place = query("").with("cursor", page.NextCursor)
+			place, cursor = query("").with("cursor", page.NextCursor), page.NextCursor
 		} else if len(damaged) > 0 {
 			problem := unavailable("damaged", fmt.Sprint("damaged messages: ", damaged))
 			problem.Ranges = damaged

@@ -38,7 +38,7 @@ struct ctl_flags {
     const char *reason, *operator_name, *before, *channel;
     const char *file, *manifest, *base; /* file: NULL is standard output */
     const char *since, *until, *channel_prefix, *channel_id, *users_file;
-    const char *own_prefix;
+    const char *own_prefix, *payload_member;
     bool forces_prefix;
     const char *keys, *salt;
     bool is_verbose;
@@ -132,6 +132,7 @@ int ctl_run_send(struct ctl *ctl);
 int ctl_run_edit(struct ctl *ctl);
 int ctl_run_channel_list(struct ctl *ctl);
 int ctl_run_get(struct ctl *ctl);
+int ctl_run_search(struct ctl *ctl);
 int ctl_run_delete(struct ctl *ctl);
 int ctl_run_erasure_list(struct ctl *ctl);
 int ctl_run_delete_log_list(struct ctl *ctl);

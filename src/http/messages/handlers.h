@@ -27,6 +27,8 @@ request_handler delete_status_run, delete_certificate_run, channel_deletes_run, 
 request_handler channel_run, channels_run;
 /* selected_count.c, selected.c, selected_export.c */
 request_handler selector_count_run, selector_delete_run, selector_export_run;
+/* search.c */
+request_handler search_run;
 /* erase.c */
 request_handler erase_run;
 /* blocks.c */

@@ -103,6 +103,10 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
         err = msg_get_changes(msg, &query->changes, arena, &ret->changes, why);
         ret->applied_index = ret->changes.applied_index;
         return err;
+    case MSG_QUERY_PLACES:
+        return msg_find_places(msg, query, arena, &ret->places, why);
+    case MSG_QUERY_SEARCH:
+        return msg_search(msg, query, arena, &ret->search, why);
     case MSG_QUERY_KINDS:
         break;
     }

@@ -275,14 +275,16 @@ void query_response(struct group *group, struct node_call *call, const struct ca
 }
 
 /* Returns whether another node's answer has as many items as the query allows. A CHANGES query lists readers, and gets
- * at most one item for each. A LAGS query gets exactly one item for each element of its list. Answers to other kinds of
- * queries are not checked. */
+ * at most one item for each. A LAGS query gets exactly one item for each element of its list, and a SEARCH query at most
+ * one for each of its places. Answers to other kinds of queries are not checked. */
 static bool fits_query(const struct msg_answer *answer, const struct msg_query *query)
 {
     if (query->kind == MSG_QUERY_CHANGES)
         return answer->changes.count <= query->changes.readers_count;
     if (query->kind == MSG_QUERY_LAGS && answer->err == OK)
         return answer->lags.count == query->lags.count;
+    if (query->kind == MSG_QUERY_SEARCH)
+        return answer->search.places_count <= query->search.places_count;
     return true;
 }
 

@@ -78,6 +78,8 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
     case MSG_QUERY_BLOCKS:
     case MSG_QUERY_LAGS:
     case MSG_QUERY_RULES:
+    case MSG_QUERY_PLACES:
+    case MSG_QUERY_SEARCH:
         return query->slot;
     case MSG_QUERY_CONSUMERS:
     case MSG_QUERY_ERASED:

@@ -74,6 +74,10 @@ def check_routes(node):
         {one["channel_id"]: one["message_count"] for one in listed.json["channels"]}, {"aged": 0, "held": 1, "room": 2}
     )
     equal(node.insist("POST", "/v1/messages:count", SELECTOR, expect=200).json["message_count"], 3)
+    search = {"channels": [{**SELECTOR, "channel_id": name} for name in ("room", "aged", "held")]}
+    for word, wanted in ("secret", []), ("s", shown[::-1]), ("held", ["held"]):
+        reply = node.insist("POST", "/v1/messages:search", {**search, "words": [word]}, expect=200)
+        equal(texts(reply.json["messages"]), wanted)
     dry_run = node.insist("POST", "/v1/messages:delete", {**SELECTOR, "dry_run": True}, expect=200).json
     equal(dry_run["message_count"], 6)
 

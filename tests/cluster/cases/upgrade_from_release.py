@@ -45,8 +45,11 @@ def restart_as(node, program):
 def finalize(cluster):
     level = told(cluster.nodes[0])[1]
     check(in_force(cluster) < level, "the level has risen before the upgrade was finalized")
+    search = "POST", "/v1/messages:search", {"channel_prefix": "room-", "words": ["secret"]}
+    check("upgrade finalize" in cluster.nodes[0].insist(*search, expect=409).json["detail"], "the refusal of a search")
     cluster.nodes[0].insist("POST", FINALIZE, {}, expect=202)
     wait_until(lambda: in_force(cluster) == level, PATIENCE, "the new level is in force")
+    wait_until(lambda: cluster.nodes[0].ask(*search).status == 200, PATIENCE, "the cluster searches")
 
 
 def expect_no_start(node):

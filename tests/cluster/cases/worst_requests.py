@@ -110,6 +110,8 @@ def reads(delete_id, job_id):
         yield 200, "POST", "/v1/channels:sync", {"channels": [place(name) for name in names]}
     yield 200, "POST", "/v1/messages:count", {**MINE, "from_uids": USERS}
     yield 200, "POST", "/v1/messages:count", MINE
+    for words in ["0"], ["0" * 255 + "x"]:
+        yield 200, "POST", "/v1/messages:search?pretty=1", {**MINE, "words": words, "limit": 1000}
     yield 200, "POST", "/v1/messages:export", {**MINE, "from_uid": "ann"}
     yield 200, "POST", "/channel/messagesync", {**place(RAGGED_ROOMS[0]), "limit": 10000}
     yield 200, "POST", ragged + "/deletes?pretty=1", {"ranges": RANGES, "dry_run": True}

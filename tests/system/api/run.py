@@ -27,6 +27,7 @@ MODULES = [
     "test_schedule",
     "test_users",
     "test_selectors",
+    "test_search",
     "test_sync",
     "test_consumers",
     "test_edits",

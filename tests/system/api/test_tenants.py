@@ -154,6 +154,7 @@ def tenant_reads(tenant):
     for selector in (OWN, OWN | {"from_uid": "bob"}):
         tenant.ask("POST", "/v1/messages:count", selector)
         tenant.ask("POST", "/v1/messages:export", selector)
+        tenant.ask("POST", "/v1/messages:search", selector | {"words": ["e"]})
     for name in ("m-1", "m-unused"):
         channel = {"channel_type": 2, "channel_id": name}
         tenant.ask("GET", f"/v1/channels/2/{name}")
@@ -196,6 +197,7 @@ def tenant_pries(tenant, contract, jobs):
     for selector in (channel, {"from_uid": "bob"}, {"channel_prefix": "m-"}, OWN | {"from_uid": MARK}):
         tenant.attempt("POST", "/v1/messages:count", selector)
         tenant.attempt("POST", "/v1/messages:export", selector)
+        tenant.attempt("POST", "/v1/messages:search", selector | {"words": [MARK]})
         tenant.attempt("POST", "/v1/messages:delete", selector | {"dry_run": True})
 
     own = {one["delete_id"] for one in tenant.ask("GET", f"/v1/deletes?{OWN_QUERY}&include_automatic")["deletes"]}

@@ -27,6 +27,7 @@ OWN_MEMBERS = {
     "send_many": {"messages"},
     "edit": {"payload", "payload_encoding"},
     "history": {"order"},  # test_history_selects_as_http_does
+    "search": {"words"},
     "channels": {"order"},
     "sync": {"channels"},
     "delete": {"seqs"},
@@ -63,6 +64,7 @@ def call_each_method(nodes, call, use):
     use("edit", room, 1, "c", expected_version=1)
     equal(use("message", room, 1)["payload"], "c")
     equal(len(use("history", room)), 11)
+    equal([one["message_seq"] for one in use("search", ["C"], channels=[room])], [1])
     equal(use("channel", room)["message_count"], 11)
     check(room in [one["channel"] for one in use("channels", None)])
     use("sync", "$cache", [room])

@@ -441,6 +441,37 @@ def test_history_selects_as_http_does(nodes, call):
         equal(call("tail", room, position=position, take=1)[0]["ranges"], [{"start_seq": seq, "end_seq": seq}])
 
 
+def test_search_goes_on_by_itself(nodes, call):
+    prefix, start = f"2/search-{call.name}/", int(time.time() - 3600) * 1000
+    rooms, texts = [prefix + "a", prefix + "b"], ["Иголка"] + ["hay"] * 99
+    messages = [
+        {"channel": rooms[n % 2], "payload": {"text": text, "kind": "note"}, "from_uid": text, "timestamp": start + n}
+        for n, text in enumerate(texts)
+    ]
+    call("send_many", messages)
+
+    def found(words, **options):
+        return [hit["timestamp"] - start for hit in call("search", words, **options)]
+
+    equal(found(["HAY", "note"], prefix=prefix), list(range(99, 0, -1)))
+    equal(found(["hay"], channels=rooms[:1], limit=2), [98, 96])
+    equal(found(["note"], channels=rooms, since=start + 3, before=start + 5), [4, 3])
+    equal(found(["note"], prefix=prefix, from_uid="Иголка"), [0])
+    equal(found(["note"], prefix=prefix, payload_member="text"), [])
+    for words, options in ([], {"prefix": prefix}), (["a"], {}), (["a"], {"channels": []}):
+        equal(call.error("search", words, **options), ["Invalid", "bad_parameter"])
+
+    def with_small_budget(_method, target, body):
+        reply = nodes.node(1).insist("POST", target, body | {"max_scanned": 10})
+        return lambda _forward: (reply.status, reply.body, {"Content-Type": reply.type})
+
+    requests = []
+    with proxied(nodes, call, requests, fault_for=with_small_budget):
+        [hit] = call("search", ["иголка"], prefix=prefix)
+    equal((hit["channel"], hit["message_seq"], hit["payload"]), (rooms[0], 1, messages[0]["payload"]))
+    check(len(requests) > 3 and {target for _, target, _ in requests} == {"/v1/messages:search"}, requests)
+
+
 def test_payloads_keep_their_digits_or_are_refused(nodes, call):
     source, target = f"2/digits-{call.name}", f"2/digits-again-{call.name}"
     texts = [

@@ -1431,6 +1431,10 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
         return fake_changes(ask, node, &query->changes, arena, &ret->changes, why);
     case MSG_QUERY_FEED:
         return why_set(why, ERR_NOT_SUPPORTED, "the fake node has no feed");
+    case MSG_QUERY_PLACES: /* no channel has anything to search */
+        return OK;
+    case MSG_QUERY_SEARCH:
+        break;
     case MSG_QUERY_CONSUMERS:
         ret->consumers = (struct consumers){.items = &node->consumer, .count = node->consumer.stated.name.len > 0};
         ret->consumers.outside = node->outside;

@@ -548,6 +548,21 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(marks.items[0].id.high);
         SAME(marks.items[0].times.end);
         SAME(marks.items[0].forms[3]);
+    } else if (kind == MSG_QUERY_PLACES) {
+        SAME(places.count);
+        SAME(places.channels_count);
+        SAME(places.items[0].time_ms);
+        SAME(places.items[0].seq);
+        SAME(places.items[0].chunk);
+        SAME_CHANNEL(places.items[0].channel);
+        SAME_CHANNEL(places.next);
+    } else if (kind == MSG_QUERY_SEARCH) {
+        SAME(search.places_count);
+        SAME(search.places[0].seq);
+        SAME(search.hits_count);
+        SAME(search.hits[0].message->seq);
+        SAME_BYTES(search.hits[0].message->body.payload);
+        SAME(search.scanned_count);
     } else if (kind == MSG_QUERY_LAGS) {
         SAME(lags.count);
         SAME(lags.since_ms[1]);
@@ -591,6 +606,11 @@ static struct msg_answer whole_answer(void)
     answer.lags = (struct msg_lags){numbers, 2, 9};
     static const struct mark mark = {{1, 2}, {3, 4}, {[3] = 8}};
     answer.marks = (struct marks){&mark, 1};
+    static const struct msg_place place = {11, {9, {(const uint8_t *)"room", 4}}, 12, 13};
+    static struct msg_hit hit;
+    hit = (struct msg_hit){0, whole.page.messages};
+    answer.places = (struct msg_places){&place, 1, 2, place.channel};
+    answer.search = (struct msg_search){&place, 1, &hit, 1, 14};
     answer.erased = bytes_of("\1\0\2", 3);
     answer.rules = (struct msg_rules){.rules.revision = 3, .messages = 4, .channels = 5, .ttl_sort_key = {6, true}};
     return answer;

@@ -74,6 +74,7 @@ class Client:
     edit = blocking(AsyncClient.edit)
     message = blocking(AsyncClient.message)
     history = iterating(AsyncClient.history)
+    search = iterating(AsyncClient.search)
     channel = blocking(AsyncClient.channel)
     channels = iterating(AsyncClient.channels)
     tail = iterating(AsyncClient.tail)

@@ -18,6 +18,7 @@ from .parameters import (
     Time,
     Unset,
     Users,
+    channel_members,
     duration_of,
     filter_members,
     given,
@@ -58,7 +59,7 @@ from .shapes import (
     StartedJob,
     Store,
 )
-from .streams import AsyncStream, Export, ListedMessages, Newest, Pages, Source
+from .streams import AsyncStream, Export, Hits, ListedMessages, Newest, Pages, Source
 from .sync import Sync, Watch, load_older
 from .tail import Tail
 from .transport import SCAN_TIME, Attempts, Request, Transport, Write
@@ -235,6 +236,31 @@ class AsyncClient:
         start |= period_members(since, until)
         pages = Pages(self._net, path, "messages", message_of, limit, start=start)
         return self._stream(Newest(pages) if from_the_end and not newest_first else pages)
+
+    def search(
+        self,
+        words: list[str],
+        *,
+        channels: Iterable[str] | None = None,
+        prefix: str | None = None,
+        from_uid: str | None = None,
+        payload_member: str | None = None,
+        since: Time | None = None,
+        before: Time | None = None,
+        limit: int | None = None,
+    ) -> AsyncStream[ExportedMessage]:
+        """Yields the messages with all `words`, newest first. It scans older messages as it needs them.
+
+        words: 1 to 16 words or phrases, such as `text.split()`. Case makes no difference.
+        channels, prefix: give one of them: up to 1,024 channels, or a prefix with a part of the id.
+        payload_member: looks only in this member of JSON payloads.
+        """
+        search = filter_members(prefix) | {"words": words, "from_uid": from_uid, "payload_member": payload_member}
+        if channels is not None:
+            require(not isinstance(channels, str), "'channels' must be a list")
+            search["channels"] = [channel_members(channel) for channel in channels]
+        search |= time_members(... if since is None else since, ... if before is None else before)
+        return self._stream(Hits(self._net, given(search), limit))
 
     async def channel(self, channel: str) -> Channel:
         """Returns the state of a channel, with its `etag`. A channel that was never used is empty."""

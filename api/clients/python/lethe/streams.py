@@ -24,6 +24,10 @@ MAX_KEPT_PAGES = 8  # by Newest; a page has up to about 1 MiB
 EXPORT_BYTES = 4 << 20  # of one request
 
 
+def placed_message_of(item: Json) -> Json:
+    return message_of(item) | {"channel": name_of(item)}
+
+
 class Source(Generic[T]):
     is_endless = False
     is_done = False
@@ -142,8 +146,11 @@ class Pages(Source[T]):
     def query(self) -> Members:
         return {**self.filters, **self.place, "limit": min(self.size, self.left or self.size)}
 
+    def request(self) -> Request:
+        return Request("GET", self.path, query=self.query(), expect=self.member)
+
     async def read(self, stop: Stop | None) -> list[T]:
-        page = await self.net.read(Request("GET", self.path, query=self.query(), expect=self.member), stop)
+        page = await self.net.read(self.request(), stop)
         if page.get("unknown"):
             raise Unavailable(problem_of("no_leader", f"the list is incomplete: {page['unknown']}"))
         items = page[self.member]
@@ -173,6 +180,16 @@ class ListedMessages(Pages[Message]):
 
     def query(self) -> Members:
         return {**self.filters, **self.place}
+
+
+class Hits(Pages[ExportedMessage]):
+    """The pages of a search, whose parameters are in the body."""
+
+    def __init__(self, net: Transport, search: Members, limit: int | None) -> None:
+        super().__init__(net, "/v1/messages:search", "messages", placed_message_of, limit, search)
+
+    def request(self) -> Request:
+        return Request("POST", self.path, self.query(), expect=self.member, silence=SCAN_TIME)
 
 
 class Reversed(Source[T]):
@@ -241,4 +258,4 @@ class Export(Source[ExportedMessage]):
             self.unmatched_from_uids = lines.pop().get("unmatched_from_uids")
         for line in lines:
             self.cursor = line.pop("cursor")
-        return [message_of(line) | {"channel": name_of(line)} for line in lines]
+        return [placed_message_of(line) for line in lines]

@@ -31,6 +31,7 @@ import type {
   RequestOptions,
   RetentionOptions,
   RuleOptions,
+  SearchOptions,
   Selector,
   SendManyOptions,
   SendOptions,
@@ -49,6 +50,7 @@ import {
   OWN,
   PLACE,
   SELECTOR,
+  channelMembers,
   durationOf,
   filterMembers,
   milliseconds,
@@ -86,7 +88,7 @@ import type {
   Stream,
   TailEvent,
 } from "./shapes.js";
-import { Export, ListedMessages, Newest, Pages, streamOf } from "./streams.js";
+import { Export, Hits, ListedMessages, Newest, Pages, streamOf } from "./streams.js";
 import { Sync, Watch } from "./sync.js";
 import { Tail } from "./tail.js";
 import { type Call, SCAN_TIME, Transport } from "./transport.js";
@@ -221,6 +223,25 @@ export class Client {
     const reply = await this.net().call(call);
     const etag = (reply.headers.get("ETag") ?? "").replace(/^W\//, ""); // a proxy that compresses adds W/
     return { ...withName(reply.value), etag };
+  }
+
+  /**
+   * Yields the messages with all of 1 to 16 words or phrases, newest first. Case makes no difference. It scans older
+   * messages as it needs them.
+   */
+  search(words: readonly string[], options: SearchOptions): Stream<ExportedMessage> {
+    only(options, ["channels", "prefix", "fromUid", "payloadMember", "since", "before", "limit"]);
+    demand(options.channels === undefined || Array.isArray(options.channels), "'channels' must be a list");
+    const search: Members = {
+      ...filterMembers(options.prefix),
+      words,
+      channels: options.channels?.map(channelMembers),
+      from_uid: options.fromUid,
+      payload_member: options.payloadMember,
+      since: optionalTime("since", options.since),
+      before: optionalTime("before", options.before),
+    };
+    return streamOf(new Hits(this.net(), search, options.limit), options.signal);
   }
 
   /** Yields the channels whose names begin with `prefix`, by name. */

@@ -112,6 +112,19 @@ export interface HistoryOptions extends ListOptions {
   newestFirst?: boolean;
 }
 
+/** Give either `channels` or `prefix`. */
+export interface SearchOptions extends ListOptions {
+  /** Up to 1,024. */
+  channels?: readonly string[];
+  /** It needs a part of the id. */
+  prefix?: string;
+  fromUid?: string;
+  /** Looks only in this member of JSON payloads. */
+  payloadMember?: string;
+  since?: Time;
+  before?: Time;
+}
+
 export interface ChannelsOptions extends ListOptions {
   /** The channel with the latest message comes first. It needs a prefix with a part of the id. */
   recent?: boolean;

@@ -119,9 +119,14 @@ export class Pages<T> implements Source<T> {
     return { ...this.list.filters, ...this.place, limit: Math.min(this.size, this.left) };
   }
 
+  protected fetchPage(signal: Signal | undefined): Promise<Json> {
+    const { path, member } = this.list;
+    return this.net.read({ method: "GET", path, query: this.query(), expect: member, signal });
+  }
+
   async read(signal: Signal | undefined): Promise<T[]> {
-    const { path, member, convert } = this.list;
-    const page = await this.net.read({ method: "GET", path, query: this.query(), expect: member, signal });
+    const { member, convert } = this.list;
+    const page = await this.fetchPage(signal);
     if (page.unknown) throw new Unavailable(problemOf("no_leader", `the list is incomplete: ${page.unknown}`));
     const items: Json[] = page[member];
     this.place = { cursor: page.next_cursor };
@@ -151,6 +156,22 @@ export class ListedMessages extends Pages<Message> {
 
   protected override query(): Members {
     return { ...super.query(), limit: undefined };
+  }
+}
+
+function placedMessageOf(item: Json): ExportedMessage {
+  return Object.assign(messageOf(item), { channel: nameOf(item) });
+}
+
+/** The pages of a search, whose parameters are in the body. */
+export class Hits extends Pages<ExportedMessage> {
+  constructor(net: Transport, search: Members, limit: number | undefined) {
+    super(net, { path: "/v1/messages:search", member: "messages", convert: placedMessageOf, limit, filters: search });
+  }
+
+  protected override fetchPage(signal: Signal | undefined): Promise<Json> {
+    const { path, member } = this.list;
+    return this.net.read({ method: "POST", path, body: this.query(), expect: member, silence: SCAN_TIME, signal });
   }
 }
 
@@ -236,6 +257,6 @@ export class Export implements Source<ExportedMessage> {
     this.isDone = "done" in last;
     this.cursor = last.cursor;
     if (this.isDone) this.unmatchedUsers = lines.pop().unmatched_from_uids;
-    return lines.map(({ cursor: _, ...line }) => Object.assign(messageOf(line), { channel: nameOf(line) }));
+    return lines.map(({ cursor: _, ...line }) => placedMessageOf(line));
   }
 }

@@ -232,6 +232,12 @@ func (d *driver) dispatchDelete(ctx context.Context, c *call) (any, error) {
 		}
 		return c.stream(ctx, client.Deletes(first.text(), nil))
 
+	case "search":
+		return c.stream(ctx, client.Search(lethe.Search{
+			Words: first.as[[]string](), Channels: o.take("channels").as[[]string](), Prefix: o.take("prefix").text(),
+			FromUID: o.take("from_uid").text(), PayloadMember: o.take("payload_member").text(),
+			Since: o.take("since").time(), Before: o.take("before").time(), Limit: o.take("limit").count(),
+		}))
 	case "count":
 		return client.Count(ctx, o.selector(first))
 	case "export":

@@ -1,0 +1,132 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds words in a message (match.h).
+ *
+ * A JSON payload was validated and made compact when it was sent. So its strings are found without a parser, and a
+ * string is a key if a colon follows. Other bytes give a meaningless result, but do no harm. */
+#include "msg/query/match.h"
+
+#include <string.h>
+#include <utf8proc.h>
+
+#include "msg/query/fold.h"
+
+enum { BETWEEN_STRINGS = 0xff }; /* is not in UTF-8, so no word spans two strings */
+
+void matcher_init(struct matcher *matcher, const struct msg_search_query *query)
+{
+    assert(query->words_count <= MSG_SEARCH_WORDS_MAX);
+    *matcher =
+        (struct matcher){.words_count = query->words_count, .member = query->member, .from_uid = query->from_uid};
+    for (uint32_t i = 0; i < query->words_count; i++) {
+        fold_append(&matcher->words, query->words[i]);
+        matcher->word_ends[i] = matcher->words.len;
+    }
+}
+
+void matcher_done(struct matcher *matcher)
+{
+    buf_done(&matcher->words);
+    buf_done(&matcher->text);
+    buf_done(&matcher->unescaped);
+}
+
+/* Returns the closing quote of the string whose content begins at `start`, or `end`. */
+static const uint8_t *find_closing_quote(const uint8_t *start, const uint8_t *end)
+{
+    for (const uint8_t *at = start; (at = memchr(at, '"', (size_t)(end - at))) != NULL; at++) {
+        const uint8_t *backslashes = at;
+        while (backslashes > start && backslashes[-1] == '\\')
+            backslashes--;
+        if ((at - backslashes) % 2 == 0)
+            return at;
+    }
+    return end;
+}
+
+/* Returns the number in an escape such as \u20ac. */
+static int32_t number_of_escape(const uint8_t *escape)
+{
+    int32_t ret = 0;
+    for (int i = 2; i < 6; i++)
+        ret = ret << 4 | (((escape[i] & 0x0f) + 9 * (escape[i] >> 6)) & 0x0f);
+    return ret;
+}
+
+/* Decodes the escape at *at, which has at least two bytes, and moves past it. */
+static int32_t read_escape(const uint8_t **at, const uint8_t *end)
+{
+    static const uint8_t controls[UINT8_MAX + 1] = {
+        ['b'] = '\b', ['f'] = '\f', ['n'] = '\n', ['r'] = '\r', ['t'] = '\t'};
+    const uint8_t *escape = *at;
+    if (escape[1] != 'u' || end - escape < 6) {
+        *at += 2;
+        return controls[escape[1]] != 0 ? controls[escape[1]] : escape[1];
+    }
+
+    int32_t code = number_of_escape(escape);
+    bool is_pair = (code & 0xfc00) == 0xd800 && end - escape >= 12;
+    *at += is_pair ? 12 : 6;
+    return is_pair ? 0x10000 + ((code & 0x3ff) << 10 | (number_of_escape(escape + 6) & 0x3ff)) : code;
+}
+
+/* Returns the decoded content of a JSON string. It is valid until the next call. */
+static struct bytes unescape(struct matcher *matcher, const uint8_t *at, const uint8_t *end)
+{
+    const uint8_t *escape = memchr(at, '\\', (size_t)(end - at));
+    if (escape == NULL)
+        return bytes_of(at, (size_t)(end - at));
+
+    buf_clear(&matcher->unescaped);
+    buf_reserve(&matcher->unescaped, (size_t)(end - at)); /* no escape is shorter than its character */
+    uint8_t *to = matcher->unescaped.data;
+    for (; escape != NULL && end - escape >= 2; escape = memchr(at, '\\', (size_t)(end - at))) {
+        to = mempcpy(to, at, (size_t)(escape - at));
+        for (at = escape; end - at >= 2 && *at == '\\';)
+            to += utf8proc_encode_char(read_escape(&at, end), to);
+    }
+    to = mempcpy(to, at, (size_t)(end - at));
+    return bytes_of(matcher->unescaped.data, (size_t)(to - matcher->unescaped.data));
+}
+
+static void fold_json_strings(struct matcher *matcher, struct bytes json)
+{
+    bool is_wanted = matcher->member.len == 0;
+    int64_t depth = 0;
+    for (size_t i = 0; i < json.len; i++) {
+        uint8_t c = json.data[i];
+        depth += (c == '{' || c == '[') - (c == '}' || c == ']');
+        if (c != '"')
+            continue;
+
+        const uint8_t *start = json.data + i + 1, *quote = find_closing_quote(start, json.data + json.len);
+        i = (size_t)(quote - json.data);
+        bool is_key = i + 1 < json.len && quote[1] == ':';
+        if (is_key && depth == 1 && matcher->member.len > 0) {
+            is_wanted = bytes_is_equal(unescape(matcher, start, quote), matcher->member);
+        } else if (!is_key && is_wanted) {
+            fold_append(&matcher->text, unescape(matcher, start, quote));
+            buf_put_u8(&matcher->text, BETWEEN_STRINGS);
+        }
+    }
+}
+
+bool matcher_matches(struct matcher *matcher, const struct message_body *body)
+{
+    if (matcher->from_uid.len > 0 && !bytes_is_equal(body->from_uid, matcher->from_uid))
+        return false;
+
+    buf_clear(&matcher->text);
+    if (body->payload_encoding == PAYLOAD_JSON)
+        fold_json_strings(matcher, body->payload);
+    else if (body->payload_encoding == PAYLOAD_UTF8 && matcher->member.len == 0)
+        fold_append(&matcher->text, body->payload);
+    if (matcher->text.len == 0)
+        return false;
+
+    size_t start = 0;
+    for (uint32_t i = 0; i < matcher->words_count; start = matcher->word_ends[i++])
+        if (memmem(matcher->text.data, matcher->text.len, matcher->words.data + start, matcher->word_ends[i] - start) ==
+            NULL)
+            return false;
+    return true;
+}
