@@ -8,8 +8,7 @@
 
 /* Returns the date for a request that is sent now. It is 0 below feature level 2, where requests have no date. */
 uint64_t late_send_time(const struct node *node);
-/* Whether the node `from` has dated a request more than NODE_LATE_MS ago. False if sent_ms is 0, or if the clock of
- * that node is not known yet. */
+/* Whether the node `from` has dated a request more than NODE_LATE_MS ago. False if sent_ms is 0. */
 bool late_has_expired(const struct node *node, node_id from, uint64_t sent_ms);
 
 #endif

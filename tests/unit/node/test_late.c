@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "helpers.h"
+#include "node/state/node_state.h"
 
 Suite *suite_late(void);
 
@@ -97,7 +98,9 @@ START_TEST(a_late_command_runs_only_if_its_client_still_waits)
     node_id leader;
     struct world *world = test_world(NODES, &leader);
     node_id follower = node_after(leader, NODES);
-    world->machines[follower].wall_shift_ms = _i == 0 ? DAY_MS : -DAY_MS;
+    bool knows_clock = _i < 2; /* otherwise the link has stalled before the first exchange of clocks */
+    if (knows_clock)
+        world->machines[follower].wall_shift_ms = _i == 0 ? DAY_MS : -DAY_MS;
     world_run(world, SETTLE_MS);
 
     const struct command job = {.kind = COMMAND_DELETE_JOB,
@@ -112,8 +115,10 @@ START_TEST(a_late_command_runs_only_if_its_client_still_waits)
     world_run(world, 100);
     world->delay_ms[follower][leader] = 0;
 
-    has_hung_up = _i == 0;
+    has_hung_up = _i != 1;
     test_send(world, leader, "newer");
+    if (!knows_clock)
+        node_find_peer(world->machines[leader].node, follower)->clock_heard_ms = 0;
     test_wait(world, &call, 2 * TEST_CALL_MS);
     world_run(world, SETTLE_MS);
     ck_assert_int_eq(call.call.err, has_hung_up ? ERR_BAD_REQUEST : OK);
@@ -170,7 +175,7 @@ Suite *suite_late(void)
     tcase_set_timeout(tcase, 120);
     tcase_add_loop_test(tcase, a_late_limit_does_not_replace_a_newer_one, 0, 4);
     tcase_add_test(tcase, a_late_limit_does_not_outlast_its_removal_from_an_unused_channel);
-    tcase_add_loop_test(tcase, a_late_command_runs_only_if_its_client_still_waits, 0, 2);
+    tcase_add_loop_test(tcase, a_late_command_runs_only_if_its_client_still_waits, 0, 3);
     tcase_add_loop_test(tcase, a_late_admin_call_runs_only_if_its_client_still_waits, 0, 2);
     suite_add_tcase(suite, tcase);
     return suite;
