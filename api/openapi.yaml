@@ -181,7 +181,7 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/messages:
     post:
       operationId: sendMessage
-      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked, erased]
+      x-errors: [seq_mismatch, channel_empty, client_msg_no_reused, timestamp_too_early, timestamp_in_future, user_blocked, erased, seq_not_found, seq_deleted, conflict, held]
       tags:
       - messages
       summary: >-
@@ -190,6 +190,7 @@ paths:
       description: >-
         `Content-Type` is `application/json` for a message, or `application/octet-stream` if the whole body is the
         payload. All others get 415, also the `text/plain` that `fetch()` sets by default.
+        A send with the `from_uid` and `client_msg_no` of an open message closes that as `stopped`, with its payload.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -211,7 +212,7 @@ paths:
         content:
           application/json:
             schema:
-              $ref: '#/components/schemas/NewMessage'
+              $ref: '#/components/schemas/SendRequest'
             example:
               payload: hello
               from_uid: u1
@@ -478,7 +479,7 @@ paths:
           $ref: '#/components/responses/Error'
     put:
       operationId: editMessage
-      x-errors: [seq_not_found, seq_deleted, version_mismatch, user_blocked, held]
+      x-errors: [seq_not_found, seq_deleted, version_mismatch, message_open, user_blocked, held]
       tags:
       - messages
       summary: Replaces the payload of a message, and deletes the old one.
@@ -583,6 +584,102 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/DeleteResult'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/channels/{channel_type}/{channel_id}/messages/{message_seq}:append:
+    post:
+      operationId: appendMessage
+      x-errors: [seq_not_found, seq_deleted, message_closed, offset_mismatch, user_blocked, conflict]
+      x-example:
+        channel_id: ann-1
+        message_seq: 1
+      tags:
+      - messages
+      summary: Adds text to an open message, and renews its lease.
+      description: >-
+        The request can be repeated safely, also with more text. The token needs the roles `read` and `write`.
+      parameters:
+      - $ref: '#/components/parameters/channel_type'
+      - $ref: '#/components/parameters/channel_id'
+      - $ref: '#/components/parameters/message_seq'
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/AppendRequest'
+            example:
+              offset: 0
+              text: Hello
+      responses:
+        '200':
+          description: The message has the text.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
+            Lethe-Applied-Index:
+              $ref: '#/components/headers/AppliedIndex'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/GrowResult'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/channels/{channel_type}/{channel_id}/messages/{message_seq}:close:
+    post:
+      operationId: closeMessage
+      x-errors: [seq_not_found, seq_deleted, message_closed, offset_mismatch, user_blocked, conflict, held]
+      x-example:
+        channel_id: ann-1
+        message_seq: 1
+      tags:
+      - messages
+      summary: Ends an open message.
+      description: >-
+        The request can be repeated safely. The token needs the roles `read` and `write`.
+      parameters:
+      - $ref: '#/components/parameters/channel_type'
+      - $ref: '#/components/parameters/channel_id'
+      - $ref: '#/components/parameters/message_seq'
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/CloseRequest'
+            example:
+              offset: 5
+              text: ', world'
+      responses:
+        '200':
+          description: The message is closed.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
+            Lethe-Applied-Index:
+              $ref: '#/components/headers/AppliedIndex'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/GrowResult'
         default:
           $ref: '#/components/responses/Error'
   /v1/channels/{channel_type}/{channel_id}/deletes:
@@ -3648,6 +3745,12 @@ components:
           type: integer
           format: int64
           description: 'with `version_mismatch`: the present version of the message'
+        length:
+          type: integer
+          format: int64
+          description: 'with `offset_mismatch`: the bytes of text that the message has'
+        state:
+          $ref: '#/components/schemas/MessageState'
         index:
           type: integer
           format: int64
@@ -3707,6 +3810,9 @@ components:
       - seq_mismatch
       - channel_empty
       - version_mismatch
+      - message_open
+      - message_closed
+      - offset_mismatch
       - end_beyond_last
       - client_msg_no_reused
       - timestamp_too_early
@@ -3766,6 +3872,9 @@ components:
         seq_mismatch: '412: expected_last_seq is not the last seq'
         channel_empty: '412: the channel has no message'
         version_mismatch: '412: expected_version is not the version of the message'
+        message_open: '409: the message is still open: close it first'
+        message_closed: '409: the message is not open'
+        offset_mismatch: '409: the text does not continue that of the message'
         end_beyond_last: '422: the range ends after the last message'
         client_msg_no_reused: '422: this client_msg_no was used with another payload'
         timestamp_too_early: '422: the timestamp is before that of the last message'
@@ -3847,8 +3956,95 @@ components:
             The message is deleted this long after its `timestamp`, with an ordinary delete (operator `retention`, reason
             `ttl`). 1 to 4294967295 whole seconds, as a duration like `"90s"`, `"24h"` or `"7d"`. Without a unit, it is seconds.
             A number needs no quotes.
+        state:
+          $ref: '#/components/schemas/MessageState'
+          description: >-
+            `open` begins an open message, whose payload must be a text. In a batch, only an imported message can have a
+            state, and `open` becomes `stopped`.
+        question_seq:
+          type: integer
+          format: int64
+          minimum: 1
+          description: While the message is open, it is deleted together with this one, which must exist.
       required:
       - payload
+    SendRequest:
+      allOf:
+      - $ref: '#/components/schemas/NewMessage'
+      - type: object
+        properties:
+          lease:
+            type: string
+            default: 60s
+            description: An open message is abandoned after this long without an append. At most `"1h"`; written like `ttl`.
+    MessageState:
+      type: string
+      enum:
+      - open
+      - complete
+      - stopped
+      - abandoned
+    AppendRequest:
+      type: object
+      properties:
+        offset:
+          type: integer
+          format: int64
+          minimum: 0
+          description: The length of the text before this piece, in bytes of UTF-8.
+        text:
+          type: string
+          minLength: 0
+          description: A part that the message already has must be equal. Without text, only the lease is renewed.
+      required:
+      - offset
+    CloseRequest:
+      type: object
+      properties:
+        state:
+          type: string
+          enum:
+          - complete
+          - stopped
+          - abandoned
+          default: complete
+          description: '`stopped` keeps an unfinished text. `abandoned` lets the message expire now, and needs the role `delete`.'
+        offset:
+          type: integer
+          format: int64
+          minimum: 0
+          description: As in an append. Required for `complete`, and with `text`.
+        text:
+          type: string
+          minLength: 0
+          description: The last piece.
+        payload:
+          description: >-
+            Instead of `text`: the final payload. Unless it, or one string of its JSON, contains the text so far, this is
+            an edit, and needs the role `delete`.
+        payload_encoding:
+          $ref: '#/components/schemas/Encoding'
+    GrowResult:
+      type: object
+      properties:
+        message_seq:
+          type: integer
+          format: int64
+        length:
+          type: integer
+          format: int64
+          description: of the payload, in bytes
+        duplicate:
+          type: boolean
+          description: An earlier request has done all that this one asks for.
+        pause_ms:
+          type: integer
+          format: int64
+          description: 'after an append: how long the writer should collect text before the next one'
+      required:
+      - message_seq
+      - length
+      - duplicate
     OriginalMembers:
       type: object
       description: What a message of a batch can keep of its history.
@@ -3957,7 +4153,7 @@ components:
           type: integer
           format: int64
           description: The time of its last message.
-        expired_by:
+        expired_before:
           type: integer
           format: int64
           description: From an export. The hole gets 422 until the cluster is sure that this time has come.
@@ -4191,8 +4387,15 @@ components:
         version:
           type: integer
           format: int64
-          description: Only if the message was edited. Otherwise its version is 1.
+          description: Only if the message was edited. Otherwise its version is 1. Growth and a close do not change it.
           example: 2
+        state:
+          $ref: '#/components/schemas/MessageState'
+          description: Absent if the message is complete. An abandoned one is shown only under a legal hold.
+        question_seq:
+          type: integer
+          format: int64
+          description: Only while the message is open, and if it was begun with one.
         edited_at:
           type: integer
           format: int64
@@ -4294,7 +4497,7 @@ components:
           type: integer
           format: int64
           description: the messages in `deleted` that have expired, but are not deleted yet. Only present if there are some.
-        expired_by:
+        expired_before:
           type: integer
           format: int64
           description: the time by which they have expired. Only present if they may return, as after a wrong clock.
@@ -6809,8 +7012,15 @@ components:
         version:
           type: integer
           format: int64
-          description: Only if the message was edited. Otherwise its version is 1.
+          description: Only if the message was edited. Otherwise its version is 1. Growth and a close do not change it.
           example: 2
+        state:
+          $ref: '#/components/schemas/MessageState'
+          description: Absent if the message is complete. An abandoned one is shown only under a legal hold.
+        question_seq:
+          type: integer
+          format: int64
+          description: Only while the message is open, and if it was begun with one.
         edited_at:
           type: integer
           format: int64
@@ -6948,11 +7158,12 @@ components:
           enum:
           - message
           - edit
+          - append
           - delete
           - head
           description: >-
             message: `data` is a Message. edit: `data` is an earlier Message as it is now; replace it if you have it.
-            delete: `data` is a TailDelete. head: the state of the channel, sent at the start and every 15 seconds.
+            append: `data` is a TailAppend. delete: `data` is a TailDelete. head: the state of the channel, sent at the start and every 15 seconds.
         id:
           type: string
           description: The position after this event, for `Last-Event-ID`, a page or a sync on any node.
@@ -6960,8 +7171,25 @@ components:
         data:
           oneOf:
           - $ref: '#/components/schemas/Message'
+          - $ref: '#/components/schemas/TailAppend'
           - $ref: '#/components/schemas/TailDelete'
           - $ref: '#/components/schemas/TailState'
+    TailAppend:
+      type: object
+      description: New text of an open message. It continues what this stream has sent of that message.
+      required:
+      - message_seq
+      - offset
+      - text
+      properties:
+        message_seq:
+          type: integer
+          format: int64
+        offset:
+          type: integer
+          format: int64
+        text:
+          type: string
     TailDelete:
       type: object
       required:
@@ -7023,7 +7251,7 @@ components:
         properties:
           deleted_range:
             $ref: '#/components/schemas/SeqRange'
-          expired_by:
+          expired_before:
             type: integer
             format: int64
             description: Only if the range may have messages that are just hidden. They have expired by this time.

@@ -148,6 +148,8 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
         put_u64(line, "edited_count", row->edited_count);
         put_u64(line, "delete_version", row->delete_version);
         jwrite_member_bytes(line, "retention", row->retention);
+        if (fields_present(row_channel_later_fields(row)) != 0)
+            put_fields(line, row_channel_later_fields(row));
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }

@@ -39,6 +39,9 @@
     X(SEQ_MISMATCH, "seq_mismatch", STATE, "expected_last_seq is not the last seq")                                    \
     X(CHANNEL_EMPTY, "channel_empty", STATE, "the channel has no message")                                             \
     X(VERSION_MISMATCH, "version_mismatch", STATE, "expected_version is not the version of the message")               \
+    X(MESSAGE_OPEN, "message_open", STATE, "the message is still open: close it first")                                \
+    X(MESSAGE_CLOSED, "message_closed", STATE, "the message is not open")                                              \
+    X(OFFSET_MISMATCH, "offset_mismatch", STATE, "the text does not continue that of the message")                     \
     X(END_BEYOND_LAST, "end_beyond_last", STATE, "the range ends after the last message")                              \
     X(CLIENT_MSG_NO_REUSED, "client_msg_no_reused", STATE, "this client_msg_no was used with another payload")         \
     X(TIMESTAMP_TOO_EARLY, "timestamp_too_early", STATE, "the timestamp is before that of the last message")           \

@@ -17,6 +17,16 @@ enum {
 
 enum payload_encoding { PAYLOAD_BASE64 = 0, PAYLOAD_UTF8 = 1, PAYLOAD_JSON = 2 };
 
+/* Level 3. An *open* message grows, until it is closed with one of the other states (msg/apply/grow.c). */
+enum message_state {
+    MESSAGE_COMPLETE, /* also every message that was never open */
+    MESSAGE_OPEN,
+    MESSAGE_STOPPED,
+    MESSAGE_ABANDONED, /* it has lost its writer, and has expired */
+    MESSAGE_STATES
+};
+enum { MESSAGE_LEASE_MAX_S = 3600, CHANNEL_OPEN_MAX = 256 /* open messages of one channel */ };
+
 /* The indexes of WuKongIM's flags in message_body.header. */
 enum { WUKONG_NO_PERSIST, WUKONG_RED_DOT, WUKONG_SYNC_ONCE };
 
@@ -34,6 +44,9 @@ struct message_body {
     /* Level 3. The earliest time at which it can have been sent, if that is at least MESSAGE_AHEAD_MS before its
      * timestamp; otherwise 0. If the timestamp turns out to be in the future, its age counts from here. */
     uint64_t sent_ms;
+    uint8_t state;         /* enum message_state. The next two fields are 0 unless the message is open */
+    uint32_t lease_s;      /* it is abandoned after this long without a sign of its writer */
+    uint64_t question_seq; /* it is deleted together with this message; 0: with none */
 };
 enum { MESSAGE_AHEAD_MS = 60000 };
 
@@ -77,6 +90,9 @@ static inline struct fields message_fields(const struct message_body *body)
         {"edits", FIELD_NUMBER, FIELD_AT(message_body, edits), MESSAGE_VERSION_MAX - 1},
         {"edited_at", FIELD_NUMBER, FIELD_AT(message_body, edited_ms), INT64_MAX},
         {"sent_at", FIELD_NUMBER, FIELD_AT(message_body, sent_ms), INT64_MAX},
+        {"state", FIELD_NUMBER, FIELD_AT(message_body, state), MESSAGE_STATES - 1},
+        {"lease", FIELD_NUMBER, FIELD_AT(message_body, lease_s), MESSAGE_LEASE_MAX_S},
+        {"question_seq", FIELD_NUMBER, FIELD_AT(message_body, question_seq), INT64_MAX},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)body};
 }

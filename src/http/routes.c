@@ -17,9 +17,9 @@
 #define READ_PARAMETERS                                                                            \
     "start_seq end_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
     "until consistency max_staleness min_index"
-#define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl"
+#define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl state question_seq"
 #define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq import_position version edited_at expires_at " \
-                      "topic setting header adjust_timestamp deleted_range skipped_range expired_by " \
+                      "topic setting header adjust_timestamp deleted_range skipped_range expired_before " \
                       "original_channel_type original_channel_id recovered"
 #define SELECTOR "from_uid from_uids channel_type channel_id channel_prefix since before all own_prefix own_channel_type force_prefix"
 /* Media types of replies, and a body that is JSON or empty. */
@@ -59,7 +59,7 @@ const struct route routes[] = {
 
     {"POST", CHANNEL "/messages", "send", send_run, ROLE_WRITE, .offers = JSON, SENDS,
      .parameters = "from_uid client_msg_no expected_last_seq timestamp ttl", .takes = TAKES_JSON | TAKES_RAW,
-     .members = MESSAGE_MEMBERS, .takes_if_match = true, .takes_idempotency_key = true, .needs_queue_space = true,
+     .members = MESSAGE_MEMBERS " lease", .takes_if_match = true, .takes_idempotency_key = true, .needs_queue_space = true,
      .takes_null = true},
     {"GET", CHANNEL "/messages", "read", messages_run, ROLE_READ, .offers = JSON, READS,
      .parameters = READ_PARAMETERS, .may_begin_export = true},
@@ -74,6 +74,10 @@ const struct route routes[] = {
      .parameters = "channel_type channel_prefix slots from cursor"},
     {"GET", CHANNEL "/messages:export", "export", export_run, ROLE_READ, .offers = {MEDIA_NDJSON}, .exports = true,
      .parameters = "start_seq end_seq consistency max_staleness min_index"},
+    {"POST", CHANNEL "/messages/{message_seq}:append", "append", append_run, ROLE_WRITE, .offers = JSON,
+     .takes = TAKES_JSON, .members = "offset text", .needs_queue_space = true},
+    {"POST", CHANNEL "/messages/{message_seq}:close", "close", close_run, ROLE_WRITE, .offers = JSON,
+     .takes = TAKES_JSON, .members = "state offset text payload payload_encoding", .needs_queue_space = true},
     {"GET", CHANNEL "/messages/{message_seq}", "read_one", message_run, ROLE_READ, READS,
      .offers = {MEDIA_JSON, MEDIA_RAW}, .parameters = "consistency max_staleness min_index"},
     {"PUT", CHANNEL "/messages/{message_seq}", "edit", edit_run, ROLE_DELETE, .offers = JSON,

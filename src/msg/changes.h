@@ -108,7 +108,7 @@ struct msg_change {
     bool is_changed;
     bool more; /* ask again with `next`. Messages are returned only after all pending deletes */
 
-    const struct msg_message *edited; /* current versions, in any order. None of them is in `messages` */
+    const struct msg_message *edited; /* current versions, in any order. None of them is in `messages`. Growth counts */
     uint32_t edited_count;
     const struct range *deleted; /* ascending and not adjacent; excludes the ranges of `records` */
     uint32_t deleted_count;

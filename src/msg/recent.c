@@ -151,6 +151,14 @@ void recent_add_delete(struct recent *recent, uint32_t slot, uint64_t index, str
     unlock_ring(ring);
 }
 
+void recent_add_growth(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel, uint64_t seq,
+                       bool closes)
+{
+    struct change_ring *ring = lock_ring(recent, slot);
+    add_change(recent, ring, (struct recent_change){.index = index, .channel = channel, .seq = seq, .closes = closes});
+    unlock_ring(ring);
+}
+
 void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel)
 {
     uint64_t hash = channel_hash(channel);

@@ -9,7 +9,7 @@
 
 struct recent;
 
-/* A run of consecutive messages of one channel in one entry, or a delete. */
+/* A run of consecutive messages of one channel in one entry, a delete, or the growth of a message. */
 struct recent_change {
     uint64_t index;         /* of the entry */
     uint64_t hash;          /* channel_hash */
@@ -17,7 +17,8 @@ struct recent_change {
     uint64_t seq;           /* of the first message */
     uint64_t previous; /* the previous change in the same bucket of the hash table, as its number plus 1; 0: none */
     uint16_t position; /* of the first message in the entry */
-    uint16_t count;    /* of messages; 0: a delete, or the channel was forgotten */
+    uint16_t count;    /* of messages; 0: a delete, or the channel was forgotten, or `seq` has grown */
+    bool closes;       /* that growth has closed the message */
 };
 
 /* Creates an empty ring for each slot. `capacity` is the number of changes to keep in all slots together. */
@@ -29,6 +30,8 @@ void recent_reset(struct recent *recent, uint32_t slot, uint64_t applied_index);
 /* Records a new message. Its slot and log index are part of message_id. */
 void recent_add_message(struct recent *recent, uint64_t message_id, struct channel channel, uint64_t seq);
 void recent_add_delete(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel);
+void recent_add_growth(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel, uint64_t seq,
+                       bool closes);
 /* Call it when the log entry at `index` forgets a channel, whose name must then leave the memory. Records that change,
  * and erases the name from all recorded changes of the channel. */
 void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel);

@@ -64,7 +64,7 @@ static enum err load_entry(struct node *node, slot_id slot, struct disk_entry *e
 static bool is_about_deletion(uint8_t kind)
 {
     return kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET || kind == COMMAND_DELETE_JOB ||
-           kind == COMMAND_PROOF || kind == COMMAND_RAISE_FLOOR;
+           kind == COMMAND_PROOF || kind == COMMAND_RAISE_FLOOR || kind == COMMAND_CLOSE;
 }
 
 /* Applies one entry to the state machine. After ERR_CORRUPT or ERR_WOULD_WAIT, the entry has changed nothing. */

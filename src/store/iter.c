@@ -281,6 +281,14 @@ struct store_iter *store_iter_edits(struct store *store, const struct store_snap
     return open_engine_iter(iter, snapshot, STORE_INDEXES);
 }
 
+struct store_iter *store_iter_edits_back(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                         struct channel channel, uint64_t from, uint64_t to)
+{
+    struct store_iter *iter = store_iter_edits(store, snapshot, slot, channel, from, to);
+    iter->descending = true;
+    return iter;
+}
+
 struct store_iter *store_iter_slot_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_EDITS);

@@ -38,7 +38,10 @@ enum command_kind {
     COMMAND_DROP_SENDERS = 15, /* marks, and later removes, the rows of users who have no message left in a channel */
     COMMAND_MARKS = 16,        /* level 2: adds the marks of another cluster's erasures; only in slot 0 */
     COMMAND_OUTSIDE = 17,      /* level 2: changes the record of backups and old data (base/outside.h); in slot 0 */
-    COMMAND_KIND_LAST = COMMAND_OUTSIDE
+    COMMAND_GROW = 18,         /* level 3: adds text to an open message, and renews its lease */
+    COMMAND_CLOSE = 19,        /* level 3: ends an open message */
+    COMMAND_LAPSE = 20,        /* level 3: abandons an open message whose lease has ended */
+    COMMAND_KIND_LAST = COMMAND_LAPSE
 };
 
 enum command_flag {
@@ -256,6 +259,31 @@ struct command_edit {
     struct delete_origin origin;                        /* only its text fields are used */
 };
 
+enum grow_form {
+    GROW_AT_OFFSET, /* `text` follows the first `offset` bytes of the message. The only form of a GROW */
+    GROW_NOTHING,   /* the message keeps the text that it has */
+    GROW_WRAPS,     /* `text` is the final payload. It contains the message's text, which has `offset` bytes */
+    GROW_REPLACES   /* `text` is the final payload, and the message's text counts as deleted, as in an edit */
+};
+
+/* For GROW and CLOSE. */
+struct command_grow {
+    struct channel channel;
+    uint64_t seq, offset;
+    struct bytes text;
+    /* Only for CLOSE: */
+    uint8_t form;                                       /* enum grow_form */
+    uint8_t state;                                      /* enum message_state; not MESSAGE_OPEN */
+    uint8_t payload_encoding, salt[MESSAGE_SALT_BYTES]; /* of a final payload */
+    struct delete_origin origin;                        /* with GROW_REPLACES, as in struct command_edit */
+};
+
+/* Changes nothing if the lease has been renewed since the leader read it. */
+struct command_lapse {
+    struct channel channel;
+    uint64_t seq, until_ms;
+};
+
 struct command_rules {
     struct retention_rules rules; /* revision is not 0 */
     /* If false, the command changes the rules: it takes effect only in slot 0, and only if its revision is the next
@@ -308,6 +336,8 @@ struct command {
         struct command_forget forget;
         struct command_consumer consumer;
         struct command_edit edit;
+        struct command_grow grow;
+        struct command_lapse lapse;
         struct command_rules rules;
         struct command_drop_ttls drop_ttls;
         struct command_drop_senders drop_senders;
@@ -336,11 +366,19 @@ void command_set_time(struct blob *encoded, uint64_t time_ms);
 MUST_USE enum err command_decode(struct bytes encoded, struct arena *arena, struct command *ret, struct why *why);
 /* Returns the kind without decoding the body; 0 if encoded is not a command. */
 uint8_t command_kind_of(struct bytes encoded);
+/* Returns the channel_hash of the channel of a valid DELETE, GROW or CLOSE, without decoding the rest. */
+uint64_t command_channel_hash(struct bytes encoded);
+
+/* Whether commands of this kind have a struct command_grow. */
+static inline bool command_grows(uint8_t kind)
+{
+    return kind == COMMAND_GROW || kind == COMMAND_CLOSE;
+}
 
 /* Whether commands of this kind store payloads. */
 static inline bool command_stores_payloads(uint8_t kind)
 {
-    return kind == COMMAND_APPEND || kind == COMMAND_EDIT;
+    return kind == COMMAND_APPEND || kind == COMMAND_EDIT || command_grows(kind);
 }
 
 #endif

@@ -48,7 +48,7 @@ struct ctl_item {
  * the seq after the last item. */
 uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next_seq,
                       void (*on_item)(const struct ctl_item *item, void *arg), void *arg);
-/* Appends a message's payload for display, shortened unless is_wide, and "(edited)" if it was edited. The caller must
+/* Appends a message's payload for display, shortened unless is_wide, its state, and "(edited)" if it was edited. The caller must
  * replace control characters such as line breaks before it prints the text. */
 void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *out);
 

@@ -145,7 +145,7 @@ static void write_item(const struct ctl_item *item, void *arg)
         buf_printf(line, ",\"%s\":{\"start_seq\":%" PRIu64 ",\"end_seq\":%" PRIu64 "}",
                    strcmp(item->gap, "deleted") == 0 ? "deleted_range" : "skipped_range", item->start, item->end);
         if (strcmp(item->gap, "deleted") == 0 && export->expired_by_ms != 0)
-            jwrite_member_u64(line, "expired_by", export->expired_by_ms);
+            jwrite_member_u64(line, "expired_before", export->expired_by_ms);
     }
 
     if (item->end == export->to_seq)
@@ -224,7 +224,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
             export->to_seq = last_seq;
 
         export->expired_count += client_json_u64(page, "expired_count", 0);
-        export->expired_by_ms = client_json_u64(page, "expired_by", 0);
+        export->expired_by_ms = client_json_u64(page, "expired_before", 0);
 
         /* next_seq is the first seq after the page. */
         uint64_t next_seq = ctl_each_seq(page, from_seq, write_item, export);

@@ -49,6 +49,8 @@ void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *
 
     if (client_json_find(message, "edited_at") != NULL)
         buf_append_string(out, " (edited)");
+    if (client_json_find(message, "state") != NULL)
+        buf_printf(out, " (%s)", client_json_text(message, "state", ""));
 
     arena_done(&arena);
     buf_done(&json);

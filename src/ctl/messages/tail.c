@@ -155,8 +155,18 @@ static void show_delete(struct tail_printer *tail, const struct jvalue *data)
     }
 }
 
+/* Shows the new text of an open message. JSON output has only whole messages, and shows this one when it is closed. */
+static void show_append(struct tail_printer *tail, const struct jvalue *data)
+{
+    struct buf out = BUF_INIT;
+    buf_printf(&out, "%8" PRIu64 "  + ", client_json_u64(data, "message_seq", 0));
+    client_append_printable(bytes_of_string(client_json_text(data, "text", "")), &out);
+    buf_append_string(&out, "\n");
+    tail->code = ctl_write_and_free(&out);
+}
+
 /* Shows one event of the stream. tail->line has its JSON: {"event":"KIND","id":"...","data":{...}}. The event can be a
- * new message, an edit (the message is shown again), or a delete. Other kinds are not shown. */
+ * new message, an edit (the message is shown again), an append or a delete. Other kinds are not shown. */
 static void handle_event(struct tail_printer *tail)
 {
     struct jvalue *event = NULL;
@@ -172,6 +182,8 @@ static void handle_event(struct tail_printer *tail)
         show_unless_seen(tail, data);
     else if (strcmp(kind, "edit") == 0 && data != NULL)
         write_message(tail, data);
+    else if (strcmp(kind, "append") == 0 && data != NULL && !tail->ctl->is_json)
+        show_append(tail, data);
     else if (strcmp(kind, "delete") == 0)
         show_delete(tail, data);
 

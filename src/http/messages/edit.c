@@ -186,6 +186,11 @@ static void check_and_send_edit(struct request *req)
         return;
     }
 
+    if (answer.message.body.state == MESSAGE_OPEN) {
+        refuse_edit(req, ERR_MESSAGE_OPEN, /* version */ 0);
+        return;
+    }
+
     uint64_t version = message_version(&answer.message.body);
     bool etag_matches = etag_matches_message(req, &answer.message); /* also true without If-Match */
 

@@ -33,6 +33,14 @@ void etag_set_sent(struct request *req, const struct etag *if_match, const struc
                         /* is_held */ false);
 }
 
+uint64_t etag_add_growth(uint64_t hash, const struct msg_message *message)
+{
+    if (message->body.state == MESSAGE_COMPLETE || message->body.edits != 0)
+        return hash;
+    const uint64_t growth[] = {message->seq, message->body.state, message->body.payload.len};
+    return hash64_of(bytes_of(growth, sizeof(growth)), hash);
+}
+
 /* Formats the ETag of a message: its id or, after an edit, a hash of the id, the number of edits and the time of the
  * last one. The number alone would not do: restoring a backup can take an edit back, and a different edit then gets the
  * same number. is_raw: the ETag is for the bare payload, not for JSON, and gets the suffix "r". */
@@ -43,6 +51,7 @@ static void format_message_etag(char *ret_text, size_t size, const struct msg_me
         const uint64_t edit[] = {message->body.edits, message->body.edited_ms};
         number = hash64_of(bytes_of(edit, sizeof(edit)), message->message_id);
     }
+    number = etag_add_growth(number, message);
     snprintf(ret_text, size, "\"%" PRIu64 "%s\"", number, is_raw ? "r" : "");
 }
 

@@ -44,5 +44,7 @@ MUST_USE enum err etag_parse_if_match(const struct request *req, struct etag *re
 MUST_USE enum err etag_check(const struct etag *etag, const struct msg_channel *channel, struct why *why);
 /* Sets why for a channel that does not match If-Match. Returns ERR_SEQ_MISMATCH. */
 enum err etag_mismatch(uint64_t last_seq, struct why *why);
+/* Mixes into the hash for an ETag what changes while a message is open. A complete message leaves it as it is. */
+uint64_t etag_add_growth(uint64_t hash, const struct msg_message *message);
 
 #endif

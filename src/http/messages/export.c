@@ -36,7 +36,7 @@ static void write_missing_range(struct buf *out, const char *what, struct range 
     jwrite_member_u64(out, "end_seq", range.end);
     buf_put_u8(out, '}');
     if (hidden_ms != 0)
-        jwrite_member_u64(out, "expired_by", hidden_ms);
+        jwrite_member_u64(out, "expired_before", hidden_ms);
     buf_append_string(out, "}\n");
 }
 

@@ -37,5 +37,6 @@ request_handler blocks_run, user_unblock_run;
 request_handler marks_run, marks_add_run;
 /* consumers.c */
 request_handler consumers_run, consumer_get_run, consumer_put_run, consumer_delete_run;
+request_handler append_run, close_run; /* grow.c */
 
 #endif

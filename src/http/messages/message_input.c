@@ -18,6 +18,9 @@
 #include "text/number.h"
 #include "text/times.h"
 #include "text/words.h"
+#include "wire/level.h"
+
+enum { LEASE_DEFAULT_S = 60 };
 
 /* Stores an error in item, and returns it. The printf format has a %s for name, and may then have a PRIu64 for
  * number and one for limit. */
@@ -173,18 +176,69 @@ static enum err read_expected_last_seq(struct request *req, struct message_input
     return OK;
 }
 
-/* Parses `ttl`, the message's time to live: a number of seconds, or a duration of whole seconds. */
+/* Parses a number of seconds, or a duration of whole seconds. Returns 0 if the text is invalid. */
+static uint32_t parse_seconds(struct bytes text, uint32_t max)
+{
+    uint64_t seconds = 0, ms;
+    if (times_parse_duration(text, max * UINT64_C(1000), &ms))
+        return ms % 1000 == 0 ? (uint32_t)(ms / 1000) : 0;
+    return number_parse(text, max, &seconds) ? (uint32_t)seconds : 0;
+}
+
+/* Parses `ttl`, the message's time to live. */
 static enum err parse_ttl(struct request *req, struct message_input *item, struct bytes text)
 {
-    uint64_t seconds = 0, ms; /* seconds stays 0 if the text is invalid */
-    if (times_parse_duration(text, UINT32_MAX * UINT64_C(1000), &ms))
-        seconds = ms % 1000 == 0 ? ms / 1000 : 0;
-    else if (!number_parse(text, UINT32_MAX, &seconds))
-        seconds = 0;
-
-    if (seconds == 0)
+    item->message.expire_s = parse_seconds(text, UINT32_MAX);
+    if (item->message.expire_s == 0)
         return fail_must_be(req, item, "ttl", "1 to 4294967295 whole seconds, as a number or a duration like \"24h\"");
-    item->message.expire_s = (uint32_t)seconds;
+    return OK;
+}
+
+enum err message_input_check_level(const struct request *req, struct why *why)
+{
+    if (node_level_is_reached(http_node(req->http), WIRE_LEVEL_3))
+        return OK;
+    return why_set(why, ERR_CONFLICT, "open messages need a finished upgrade: run 'lethectl upgrade finalize'");
+}
+
+/* Reads the optional members `state`, `lease` and `question_seq`. A send can begin an open message. An import keeps the
+ * state of a message, but one that was exported while it was open has no writer here, and is stored as stopped. */
+static enum err read_state(struct request *req, struct message_input *item, const struct jvalue *object,
+                           struct why *why)
+{
+    struct message_body *message = &item->message;
+    const struct jvalue *state = json_fields_find(object, "state"), *lease = json_fields_find(object, "lease");
+    if (state != NULL && (state->kind != JVALUE_STRING || !payload_state_parse(state->string, &message->state)))
+        return why_set(why, ERR_BAD_PARAMETER, "'state' must be \"open\", \"complete\", \"stopped\" or \"abandoned\"");
+
+    enum err err = json_fields_number(object, "question_seq", 1, HTTP_MAX_INTEGER, &message->question_seq, NULL, why);
+    if (err == OK && message->state != MESSAGE_OPEN && (lease != NULL || message->question_seq != 0))
+        err = why_set(why, ERR_BAD_PARAMETER, "'lease' and 'question_seq' need \"state\":\"open\"");
+    if (err == OK && message->state != MESSAGE_COMPLETE)
+        err = message_input_check_level(req, why);
+    if (err != OK || message->state == MESSAGE_COMPLETE)
+        return err;
+
+    if (command_original_is_import(&item->original)) {
+        message->state = message->state == MESSAGE_OPEN ? MESSAGE_STOPPED : message->state;
+        message->question_seq = 0;
+        bool would_stay = message->state == MESSAGE_ABANDONED && message->expire_s == 0;
+        return would_stay ? why_set(why, ERR_BAD_PARAMETER, "an abandoned message needs 'expires_at'") : OK;
+    }
+    if (message->state != MESSAGE_OPEN || req->route->message_members != NULL)
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'state' can only be \"open\", in a send of one message, or be imported");
+    if (message->payload_encoding != PAYLOAD_UTF8)
+        return why_set(why, ERR_BAD_PARAMETER, "the 'payload' of an open message must be a text, such as \"\"");
+
+    message->lease_s = LEASE_DEFAULT_S;
+    if (lease != NULL)
+        message->lease_s =
+            parse_seconds(lease->kind == JVALUE_STRING ? lease->string : lease->raw, MESSAGE_LEASE_MAX_S);
+    if (message->lease_s == 0)
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'lease' must be 1 to %d whole seconds, as a number or a duration like \"15s\"",
+                       MESSAGE_LEASE_MAX_S);
     return OK;
 }
 
@@ -389,17 +443,18 @@ static enum err read_import_members(struct request *req, struct message_input *i
     return err == OK ? OK : fail_with_why(req, item, &why);
 }
 
-/* A hole with the member `expired_by` stands for messages that its source has only hidden, by a clock that may be wrong.
+/* A hole with the member `expired_before` stands for messages that its source has only hidden, by a clock that may be wrong.
  * A hole can never be filled, so this cluster must be sure that the time has come. */
 static enum err check_expired_by(struct request *req, const struct jvalue *object, struct why *why)
 {
     uint64_t expired_ms = 0;
-    enum err err = read_time_member(object, "expired_by", &expired_ms, why);
+    enum err err = read_time_member(object, "expired_before", &expired_ms, why);
     if (err != OK || expired_ms < node_trusted_ms(http_node(req->http)) + MESSAGE_AHEAD_MS)
         return err;
-    return why_set(why, ERR_TIMESTAMP_IN_FUTURE,
-                   "'expired_by' has not come here, so the export may lack messages: export again with right clocks, "
-                   "or wait until the alarm clock_jumped of this cluster ends");
+    return why_set(
+        why, ERR_TIMESTAMP_IN_FUTURE,
+        "'expired_before' has not come here, so the export may lack messages: export again with right clocks, "
+        "or wait until the alarm clock_jumped of this cluster ends");
 }
 
 /* Parses an item of an import that is a hole, such as {"deleted_range":{"start_seq":3,"end_seq":5}}. `object` is the
@@ -415,7 +470,7 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     /* Refuse members that make sense only for a message, such as a payload. */
     for (const struct jvalue *member = object->first; member != NULL; member = member->next)
         if (member != hole && member->kind != JVALUE_NULL &&
-            !words_has("channel_type channel_id timestamp import_position expired_by", member->key))
+            !words_has("channel_type channel_id timestamp import_position expired_before", member->key))
             return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%.*s' cannot be used together", name,
                            (int)member->key.len, (const char *)member->key.data);
 
@@ -485,8 +540,8 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     if (hole != NULL)
         return read_hole(req, item, value, hole, &why) == OK ? OK : fail_with_why(req, item, &why);
 
-    if (json_fields_find(value, "expired_by") != NULL) {
-        why_set(&why, ERR_BAD_PARAMETER, "'expired_by' needs 'deleted_range'");
+    if (json_fields_find(value, "expired_before") != NULL) {
+        why_set(&why, ERR_BAD_PARAMETER, "'expired_before' needs 'deleted_range'");
         return fail_with_why(req, item, &why);
     }
 
@@ -501,7 +556,17 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     const struct jvalue *ttl = json_fields_find(value, "ttl");
     if (err == OK && ttl != NULL) /* a JSON number is parsed from its raw text */
         err = parse_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : ttl->raw);
-    return err == OK ? read_import_members(req, item, value) : err;
+    if (err == OK)
+        err = read_import_members(req, item, value);
+    if (err == OK && read_state(req, item, value, &why) != OK)
+        err = fail_with_why(req, item, &why);
+    return err;
+}
+
+enum err message_input_read_payload(struct request *req, const struct jvalue *object, struct message_input *item)
+{
+    init_item(req, item);
+    return read_payload(req, item, object);
 }
 
 enum err message_input_read_raw(struct request *req, struct message_input *item)
@@ -560,6 +625,13 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
         why_set(ret_why, result->err, "the batch repeats too many large stored messages: send fewer at once");
     else if (result->err == ERR_BUSY)
         why_set(ret_why, result->err, "a job or a block has changed what may be stored here: send the message again");
+    else if (result->err == ERR_SEQ_DELETED || result->err == ERR_SEQ_NOT_FOUND)
+        why_set(ret_why, result->err, "the question %" PRIu64 " %s", item->message.question_seq,
+                result->err == ERR_SEQ_DELETED ? "was deleted" : "does not exist");
+    else if (result->err == ERR_CONFLICT)
+        why_set(ret_why, result->err, "the channel has %d open messages, which is the limit", CHANNEL_OPEN_MAX);
+    else if (result->err == ERR_MESSAGE_OPEN)
+        why_set(ret_why, result->err, "the open message %" PRIu64 " has this client_msg_no", seq);
     else if (result->err == ERR_SEQ_TAKEN)
         why_set(ret_why, result->err, "the channel has or had another message at seq %" PRIu64, seq);
     else if (result->err == ERR_SEQ_SKIPPED && !is_import_with_seq)

@@ -269,6 +269,7 @@ static uint64_t hash_edits(uint64_t hash, const struct msg_message *messages, ui
 {
     for (uint32_t i = 0; i < count; i++) {
         const struct msg_message *message = &messages[i];
+        hash = etag_add_growth(hash, message);
         if (message->body.edits == 0)
             continue;
         const uint64_t edit[] = {message->seq, message->body.edits, message->body.edited_ms};
@@ -278,7 +279,7 @@ static uint64_t hash_edits(uint64_t hash, const struct msg_message *messages, ui
 }
 
 /* Sets the ETag of a page: a hash of its seqs, deleted ranges and edits, of where the next page begins, and of the
- * channel's first and last seq. Payloads need not be hashed, because only an edit changes them. */
+ * channel's first and last seq. Payloads need not be hashed, because only an edit or growth changes them. */
 static void set_page_etag(struct request *req, const struct msg_page *page)
 {
     enum { FIRST_MESSAGE_AT = 5, LAST_MESSAGE_AT, NUMBERS_COUNT }; /* indexes in numbers[], after its first five */
@@ -347,7 +348,7 @@ static void reply_page(struct request *req, const struct page_state *state, cons
     if (page->hidden_count > 0)
         jwrite_member_u64(out, "expired_count", page->hidden_count);
     if (page->hidden_ms != 0)
-        jwrite_member_u64(out, "expired_by", page->hidden_ms);
+        jwrite_member_u64(out, "expired_before", page->hidden_ms);
     if (page->damaged_count > 0)
         delete_reply_write_ranges(out, "damaged", page->damaged, page->damaged_count);
 
@@ -451,7 +452,7 @@ static void set_position(struct request *req, struct page_state *state, const st
     /* A client that gets an edited message must not get its older version later, from a replica that lags. So record in
      * seen_index how much of the log a replica must have applied before it may serve this position. */
     for (uint32_t i = 0; i < page->messages_count; i++)
-        if (page->messages[i].body.edits != 0)
+        if (page->messages[i].body.edits != 0 || page->messages[i].body.state != MESSAGE_COMPLETE)
             position->seen_index = MAX(position->seen_index, page->applied_index);
 }
 

@@ -23,6 +23,26 @@ bool payload_encoding_parse(struct bytes name, uint8_t *ret)
     return false;
 }
 
+static const char *const state_names[MESSAGE_STATES] = {
+    [MESSAGE_COMPLETE] = "complete",
+    [MESSAGE_OPEN] = "open",
+    [MESSAGE_STOPPED] = "stopped",
+    [MESSAGE_ABANDONED] = "abandoned",
+};
+
+bool payload_state_parse(struct bytes name, uint8_t *ret)
+{
+    for (*ret = 0; *ret < MESSAGE_STATES; ++*ret)
+        if (bytes_is_equal(name, bytes_of_string(state_names[*ret])))
+            return true;
+    return false;
+}
+
+void payload_write_state(struct buf *buf, uint8_t state)
+{
+    jwrite_member_text(buf, "state", state_names[state]);
+}
+
 #define APPEND_LITERAL(buf, literal) buf_append(buf, literal, sizeof(literal) - 1)
 
 enum { FIXED_MAX_BYTES = 192 }; /* maximum size of names and numbers between two strings of a message */
@@ -61,6 +81,10 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
     APPEND_LITERAL(buf, ",\"from_uid\":");
     jwrite_string(buf, message->body.from_uid);
     write_wukong_members(buf, &message->body);
+    if (message->body.state != MESSAGE_COMPLETE)
+        payload_write_state(buf, message->body.state);
+    if (message->body.question_seq != 0)
+        jwrite_member_u64(buf, "question_seq", message->body.question_seq);
 
     buf_reserve(buf, FIXED_MAX_BYTES);
     at = buf->data + buf->len;

@@ -13,5 +13,8 @@ bool payload_encoding_parse(struct bytes name, uint8_t *ret);
 void payload_write_message(struct buf *buf, const struct msg_message *message);
 /* Writes `"name":[message,...]` into the JSON object that is open in buf. */
 void payload_write_messages(struct buf *buf, const char *name, const struct msg_message *messages, uint32_t count);
+/* Parses the name of an enum message_state, and writes one as the member `state`. */
+bool payload_state_parse(struct bytes name, uint8_t *ret);
+void payload_write_state(struct buf *buf, uint8_t state);
 
 #endif

@@ -5,6 +5,7 @@
 
 #include "base/utf8.h"
 #include "http/messages/erased.h"
+#include "http/messages/grow.h"
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
 #include "text/jwrite.h"
@@ -48,8 +49,10 @@ static void reply_refusal(struct request *req, const struct send *send, const st
     reply_problem_end(req);
 }
 
+static void append_or_reply(struct request *req);
+
 /* Runs when the command has ended. Replies 201 for a new message, and 200 for the retry of one that is already
- * stored. */
+ * stored. A send with the client_msg_no of an open message stops that with its payload, and then counts as a retry. */
 static void reply_after_append(struct request *req)
 {
     const struct send *send = req->state;
@@ -60,7 +63,9 @@ static void reply_after_append(struct request *req)
 
     assert(result != NULL && result->appends_count == 1);
     const struct msg_append_result *append = &result->appends[0];
-    if (append->err != OK) {
+    if (append->err == ERR_MESSAGE_OPEN) {
+        grow_stop_by_send(req, append->seq, &send->item.message, append_or_reply);
+    } else if (append->err != OK) {
         reply_refusal(req, send, append);
     } else {
         buf_put_u8(&req->out, '{');
@@ -153,6 +158,8 @@ static enum err start_append(struct request *req, struct send *send, struct why 
     struct command command = {.kind = COMMAND_APPEND,
                               .flags = etag_append_flags(req, &send->if_match),
                               .append = {.parts = &part, .parts_count = 1}};
+    if (item->message.question_seq != 0)
+        command.flags |= COMMAND_YIELDS;
     erased_check_stamp(&send->erased, &command);
     request_date_append(req, &command);
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));

@@ -8,6 +8,9 @@
  * The id of an event is the position after it. Any node can continue from there as soon as it has applied that log
  * index. If this node cannot read its own store, another node runs the reads (stream_query.h).
  *
+ * An `append` event has only the new text of an open message. So the stream remembers how much it has sent of each. One
+ * of which it has sent nothing, and one that is closed, is sent whole, as an edit.
+ *
  * A `head` event reports the channel's first and last seq, and keeps the stream alive. */
 #include <inttypes.h>
 
@@ -35,7 +38,39 @@ struct tail_stream {
     /* When the next `head` event is due; 0: at once, because the stream has written nothing yet. */
     uint64_t head_due_ms;
     struct stream_query reads; /* queries: CHANGES, and CHANNEL for a `head` */
+    struct sent_text {
+        uint64_t seq, len;
+    } *open; /* the open messages that the stream has sent; in the request's arena */
+    uint32_t open_count, open_capacity;
 };
+
+/* ---- open messages --------------------------------------------------------------------------- */
+static struct sent_text *find_sent_text(const struct tail_stream *tail, uint64_t seq)
+{
+    for (uint32_t i = 0; i < tail->open_count; i++)
+        if (tail->open[i].seq == seq)
+            return &tail->open[i];
+    return NULL;
+}
+
+/* Notes the open ones among messages that were sent, and forgets the others. If the list is full of deleted messages,
+ * it begins again. */
+static void note_sent(struct request *req, struct tail_stream *tail, const struct msg_message *messages, uint32_t count)
+{
+    for (const struct msg_message *message = messages; count > 0; message++, count--) {
+        struct sent_text *sent = find_sent_text(tail, message->seq);
+        if (sent != NULL)
+            *sent = tail->open[--tail->open_count];
+        if (message->body.state != MESSAGE_OPEN)
+            continue;
+
+        if (tail->open_count == 2 * CHANNEL_OPEN_MAX)
+            tail->open_count = 0;
+        if (tail->open_count == tail->open_capacity)
+            tail->open = arena_grow(&req->arena, tail->open, tail->open_count, &tail->open_capacity, sizeof(*sent));
+        tail->open[tail->open_count++] = (struct sent_text){message->seq, message->body.payload.len};
+    }
+}
 
 /* ---- writing events -------------------------------------------------------------------------- */
 /* Begins an event whose id is `after`, the position of a client that has processed it. */
@@ -74,6 +109,25 @@ static void write_record_event(struct request *req, const struct msg_delete_reco
     event_end(req);
 }
 
+/* Writes the event for a message that was edited, has grown or was closed. */
+static void write_edit_event(struct request *req, const struct tail_stream *tail, const struct msg_message *message,
+                             struct msg_position after)
+{
+    const struct sent_text *sent = message->body.state == MESSAGE_OPEN ? find_sent_text(tail, message->seq) : NULL;
+    struct bytes text = message->body.payload;
+    if (sent == NULL || sent->len >= text.len) {
+        payload_write_message(begin_event(req, "edit", after), message);
+    } else {
+        struct buf *out = begin_event(req, "append", after);
+        buf_put_u8(out, '{');
+        jwrite_member_u64(out, "message_seq", message->seq);
+        jwrite_member_u64(out, "offset", sent->len);
+        jwrite_member_string(out, "text", bytes_of(text.data + sent->len, text.len - sent->len));
+        buf_put_u8(out, '}');
+    }
+    event_end(req);
+}
+
 /* Writes the changes that one read has found as events.
  *
  * Each event has a position as its id, and a client that reconnects continues from the id of its last event. So an id
@@ -92,8 +146,7 @@ static void write_change_events(struct request *req, const struct tail_stream *t
     for (uint32_t i = 0; i < change->edited_count; i++) {
         bool is_last = i + 1 == change->edited_count;
         struct msg_position after = is_last && !has_deletes ? before_messages : before_edits;
-        payload_write_message(begin_event(req, "edit", after), &change->edited[i]);
-        event_end(req);
+        write_edit_event(req, tail, &change->edited[i], after);
     }
 
     /* Deletes: first the deleted ranges of seqs that none of change->records describes, and then the records. */
@@ -178,6 +231,8 @@ static enum stream_next write_next_part(struct request *req)
         return STREAM_AGAIN;
 
     tail->reader.position = changes->items[0].next;
+    note_sent(req, tail, changes->items[0].edited, changes->items[0].edited_count);
+    note_sent(req, tail, changes->items[0].messages, changes->items[0].messages_count);
     if (reads->queries_count == QUERIES_WITH_HEAD) {
         tail->head_due_ms = now_ms + EVENTS_ALIVE_MS;
         write_head_event(req, tail, &reads->answers[HEAD_QUERY].channel);

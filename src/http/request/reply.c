@@ -42,6 +42,9 @@ int reply_status_of(enum err err)
     case ERR_NOT_ACCEPTABLE:
         return 406;
     case ERR_CONFLICT:
+    case ERR_MESSAGE_OPEN:
+    case ERR_MESSAGE_CLOSED:
+    case ERR_OFFSET_MISMATCH:
     case ERR_SEQ_TAKEN:
     case ERR_SEQ_SKIPPED:
         return 409;

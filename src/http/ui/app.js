@@ -1032,6 +1032,7 @@ function messageItem(message) {
       el("span", {}, message.from_uid || "no sender"),
       el("time", { datetime: new Date(timestamp).toISOString() }, time(timestamp) + " UTC"),
       el("span", {}, "id " + message.message_id),
+      el("span", {}, message.state ?? ""),
       el("span", {}, expiresAt ? `expires ${time(expiresAt)} UTC` : ""),
       el("span", {}, version ? `version ${version}, edited ${time(editedAt)} UTC` : "")),
     el("pre", {}, decodePayload(message).slice(0, 4000)));

@@ -158,6 +158,10 @@ static enum err compare_payload(struct msg *msg, const struct head *head, struct
                        "cannot read the message of a dedup row of slot %u", head->slot);
 
     hit->payload_bytes = first.body.payload.len;
+    if (first.body.state == MESSAGE_ABANDONED) { /* its delete follows */
+        hit->deleted = true;
+        return OK;
+    }
     hit->edited = first.edit.log_index != 0;
     hit->has_other_payload = !hit->edited && !hash128_is_equal(payload_hash(first.body.payload), payload_hash(payload));
     return OK;

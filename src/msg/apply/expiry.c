@@ -188,6 +188,15 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
         notify(msg, slot->id, due);
 }
 
+void expiry_add_ttl(struct msg *msg, const struct slot *slot, struct head *head, uint64_t seq,
+                    const struct row_message *row)
+{
+    uint64_t expires_ms = message_expires_ms(&row->body, row->timestamp_ms);
+    store_put_ttl(msg->batch, slot->id, head->channel, seq, row);
+    head->times.ttl_from_ms = MIN(head->times.ttl_from_ms, expires_ms);
+    notify(msg, slot->id, (struct msg_due){.channel = head->channel, .due_ms = DUE_NOW, .ttl_from_ms = expires_ms});
+}
+
 void expiry_end_idleness(struct msg *msg, struct slot *slot, struct head *head, const struct entry *entry,
                          uint64_t timestamp_ms)
 {

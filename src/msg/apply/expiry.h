@@ -32,6 +32,9 @@ struct retention limits_in_force(const struct slot *slot, const struct head *hea
  * retention scheduler if the channel may now need an earlier check. `head` must already include the message. */
 void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,
                         const struct row_message *row);
+/* The same for a stored message whose ttl has become shorter. Call head_begin_change first. */
+void expiry_add_ttl(struct msg *msg, const struct slot *slot, struct head *head, uint64_t seq,
+                    const struct row_message *row);
 /* Stores the channel's idle gap, if a message or hole with this timestamp ends one. Call it before `head` includes that. */
 void expiry_end_idleness(struct msg *msg, struct slot *slot, struct head *head, const struct entry *entry,
                          uint64_t timestamp_ms);

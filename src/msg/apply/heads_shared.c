@@ -259,10 +259,12 @@ static void copy_row(const struct row_channel *row, struct buf *space, struct ro
     buf_clear(space);
     buf_append_bytes(space, row->retention);
     buf_append_bytes(space, row->skipped);
+    buf_append_bytes(space, row->open);
 
     *ret = *row;
     ret->retention = row->retention.len == 0 ? BYTES_NONE : bytes_of(space->data, row->retention.len);
     ret->skipped = row->skipped.len == 0 ? BYTES_NONE : bytes_of(space->data + row->retention.len, row->skipped.len);
+    ret->open = row->open.len == 0 ? BYTES_NONE : bytes_of(space->data + space->len - row->open.len, row->open.len);
 }
 
 bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct head_version version, struct buf *space,

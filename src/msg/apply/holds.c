@@ -12,6 +12,8 @@ static const struct channel *channel_to_remove_from(const struct command *comman
         return &command->delete_.channel;
     case COMMAND_EDIT:
         return &command->edit.channel;
+    case COMMAND_CLOSE:
+        return command->grow.form == GROW_REPLACES ? &command->grow.channel : NULL;
     case COMMAND_FORGET:
         return &command->forget.channel;
     case COMMAND_DROP_SENDERS:
@@ -20,6 +22,8 @@ static const struct channel *channel_to_remove_from(const struct command *comman
     case COMMAND_DELETE_JOB:
     case COMMAND_RULES:
     case COMMAND_APPEND:
+    case COMMAND_GROW:
+    case COMMAND_LAPSE:
     case COMMAND_DEDUP_GENERATION:
     case COMMAND_RAISE_FLOOR:
     case COMMAND_CHECK:
@@ -51,7 +55,7 @@ enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *ent
 
     /* The refused command is still in the Raft log, and may contain personal data: the new payload of an EDIT, or the
      * user names of a DROP_SENDERS. Request a purge of the log to remove that data. */
-    if (entry->command->kind == COMMAND_EDIT || entry->command->kind == COMMAND_DROP_SENDERS)
+    if (command_stores_payloads(entry->command->kind) || entry->command->kind == COMMAND_DROP_SENDERS)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
 

@@ -184,7 +184,8 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
     /* The seq has a stored message. The imported message is a duplicate if its time (if given), fields and payload all
      * match. The payloads cannot be compared if the stored message is a later version, or if the leader has withheld
      * the imported one. */
-    bool is_edited = row.body.edits > message->edits;
+    bool has_grown = row.edit.is_growth && message->state == MESSAGE_STOPPED; /* it may have been exported open */
+    bool is_edited = row.body.edits > message->edits || (has_grown && message->edits == 0);
     bool has_same_payload = original->is_withheld || bytes_is_equal(row.body.payload, message->payload);
     bool is_same_version = row.body.edits == message->edits && has_same_payload;
     bool has_same_time = original->timestamp_ms == 0 || original->timestamp_ms == row.timestamp_ms;

@@ -53,6 +53,12 @@ static struct message_body withheld_message(struct withholding *state, const str
 {
     struct message_body kept = {
         .payload = stand_in_for(state, message->payload), .expire_s = message->expire_s, .edits = message->edits};
+    kept.state = message->state;
+    if (message->state == MESSAGE_OPEN) {
+        kept.lease_s = message->lease_s;
+        kept.question_seq = message->question_seq;
+        kept.payload_encoding = PAYLOAD_UTF8;
+    }
     memcpy(kept.salt, message->salt, sizeof(kept.salt));
     if (keeps_sender) {
         kept.from_uid = message->from_uid;

@@ -17,6 +17,10 @@ struct msg_work msg_work_bound(uint8_t kind)
                                  WORK_DELETE_STEPS + 2 * WORK_DELETE_ROWS + WORK_DELETE_EDITS + 256, 11 * MIB};
     case COMMAND_EDIT:
         return (struct msg_work){16, SLOT_ROWS, MESSAGE_PAYLOAD_MAX_BYTES + 16 * KIB};
+    case COMMAND_GROW: /* these also write the list of open messages */
+    case COMMAND_CLOSE:
+    case COMMAND_LAPSE:
+        return (struct msg_work){16, SLOT_ROWS, MESSAGE_PAYLOAD_MAX_BYTES + 32 * KIB};
     case COMMAND_RAISE_FLOOR: /* it may also write the rows of all running jobs again */
         return (struct msg_work){65000, 80000, 20 * MIB};
     case COMMAND_DELETE_JOB: /* a user has up to three rows of marks */

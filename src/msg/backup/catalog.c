@@ -60,6 +60,7 @@ static void add_channel(struct msg_catalog *catalog, struct channel name, const 
                                        .existing = {.count = row->last_seq, .hash = row->totals_at_last.digest}};
     channel->row.retention = arena_copy(&catalog->arena, row->retention);
     channel->row.skipped = arena_copy(&catalog->arena, row->skipped);
+    channel->row.open = arena_copy(&catalog->arena, row->open);
 
     const void *old = map_put(catalog->by_name, name_key_of(name, &space), channel);
     assert_in_tests(old == NULL);
@@ -141,7 +142,8 @@ static bool record_edit(struct msg_catalog *catalog, const struct store_row *row
     if (channel->edits_count == channel->edits_capacity)
         channel->edits = arena_grow(&catalog->arena, channel->edits, channel->edits_count, &channel->edits_capacity,
                                     sizeof(*channel->edits));
-    channel->edits[channel->edits_count++] = (struct listed_edit){row->number, row->message.edit.log_index};
+    channel->edits[channel->edits_count++] =
+        (struct listed_edit){row->number, row->message.edit.log_index, row->message.edit.is_growth};
     channel->existing.hash = hash128_add(channel->existing.hash, row->message.edit.excess.digest);
     return true;
 }

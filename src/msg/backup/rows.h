@@ -66,6 +66,7 @@ struct listed_channel {
     struct row_deleted last_deleted;
     struct listed_edit {
         uint64_t seq, log_index;
+        bool is_growth;
     } *edits; /* the last edit of each edited message, by seq */
     uint32_t edits_count, edits_capacity;
     struct message_sum existing;   /* the messages that the channel has, computed from the rows above */

@@ -164,7 +164,7 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     if (skipped_seqs > walk->channel_row.deleted_count)
         report_inconsistency(check, "%" PRIu64 " skipped seqs", skipped_seqs);
     /* These slices point into check->value, which is reused. */
-    walk->channel_row.retention = walk->channel_row.skipped = BYTES_NONE;
+    walk->channel_row.retention = walk->channel_row.skipped = walk->channel_row.open = BYTES_NONE;
 
     walk->deleted_ranges = store_iter_deleted(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX,
                                               /* descending */ false);
@@ -213,7 +213,8 @@ static bool next_edit_matches(struct store_iter *edits, uint64_t seq, const stru
     if (!store_iter_next(edits) || store_iter_number(edits) != seq)
         return false;
     const struct row_edit *indexed = store_iter_edit(edits);
-    return indexed->log_index == edit->log_index && totals_is_equal(indexed->excess, edit->excess);
+    return indexed->log_index == edit->log_index && totals_is_equal(indexed->excess, edit->excess) &&
+           indexed->is_growth == edit->is_growth && indexed->open_from == edit->open_from;
 }
 
 /* Checks that the index of edited messages lists this one, and corrects the sums of the walk for the changed

@@ -110,6 +110,10 @@ bool checked_ensure_rows(struct group *group, struct node_call *call, reads_func
  * of blocked users. The caller owns the reference. Returns NULL if the call first waits for rows, as with
  * checked_ensure_rows. */
 struct blob *checked_payload(struct group *group, struct node_call *call);
+/* Returns whether a command may be proposed now. Otherwise it is a GROW or a CLOSE, and waits for an earlier entry. */
+bool checked_knows_deletes(struct group *group, struct node_call *call);
+/* Returns the element of last_deletes for the channel of a command. */
+raft_index *checked_last_delete(struct group *group, const struct blob *command);
 
 /* ---- forward.c ------------------------------------------------------------------------------- */
 /* Sends the call to the node `to`. Returns false if nothing was sent; the call is then unchanged. */

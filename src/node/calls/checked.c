@@ -5,11 +5,16 @@
  * each command before proposing it. Later commands of the slot wait behind a command that is being checked, so that
  * they keep their order.
  *
- * Other calls wait here so that the loop does not block on the disk. They need not keep their order. */
+ * Other calls wait here so that the loop does not block on the disk. They need not keep their order.
+ *
+ * The text of an open message must never follow the message's delete in the log, because the purge of that delete ends
+ * at its entry. So a GROW or a CLOSE waits until the leader has applied all deletes of the channel that are in its log,
+ * and is proposed only if the message is still open then. */
 #include "node/calls/state.h"
 #include "node/disk/reads.h"
 #include "node/health/fail.h"
 #include "node/limits.h"
+#include "wire/command.h"
 
 static const char *refusal_text(const struct group *group, enum err err)
 {
@@ -85,6 +90,33 @@ bool checked_ensure_rows(struct group *group, struct node_call *call, reads_func
     return false;
 }
 
+raft_index *checked_last_delete(struct group *group, const struct blob *command)
+{
+    struct group_calls *calls = group->calls;
+    return &calls->last_deletes[command_channel_hash(blob_bytes(command)) % ARRAY_LEN(calls->last_deletes)];
+}
+
+bool checked_knows_deletes(struct group *group, struct node_call *call)
+{
+    if (!command_grows(command_kind_of(blob_bytes(call->command))))
+        return true;
+
+    /* Any entry of an earlier leader can be a delete. And one of this node's earlier terms may have left the log. */
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    raft_index *last_delete = checked_last_delete(group, call->command);
+    *last_delete = MIN(*last_delete, status.last.index);
+    bool has_applied_own_entry = raft_term_at(group->raft, group->applied) == status.term;
+    if (has_applied_own_entry && *last_delete <= group->applied)
+        return true;
+
+    call->priv.index = has_applied_own_entry ? *last_delete : group->applied + 1;
+    call->priv.term = group->term;
+    waiter_set_stage(group->node, call, WAITER_UNCHECKED);
+    list_append(&group->node->calls->fetching, &call->priv.link);
+    return false;
+}
+
 struct blob *checked_payload(struct group *group, struct node_call *call)
 {
     /* After too many prefetches, msg_withhold reads the rows directly, even though that blocks the loop. */
@@ -98,6 +130,11 @@ struct blob *checked_payload(struct group *group, struct node_call *call)
         return NULL;
     }
 
+    if (stripped != NULL && stripped->len == 0) {
+        blob_unref(stripped);
+        waiter_finish(group->node, call, ERR_MESSAGE_CLOSED, NULL);
+        return NULL;
+    }
     return stripped != NULL ? stripped : blob_ref(call->command);
 }
 
@@ -139,6 +176,15 @@ static void resume_commands(struct group_calls *calls)
     list_remove(&calls->checking_link);
 }
 
+/* A call without a prefetch waits for an entry (checked_knows_deletes). */
+static bool is_wait_over(const struct group *group, const struct node_call *call)
+{
+    struct why why;
+    if (call->priv.prefetch != NULL)
+        return prefetch_result(call->priv.prefetch, &why) != ERR_WOULD_WAIT;
+    return group->applied >= call->priv.index || group->role != RAFT_LEADER || group->term != call->priv.term;
+}
+
 void checked_turn(struct node *node)
 {
     LIST_EACH (item, &node->calls->groups_checking)
@@ -148,8 +194,7 @@ void checked_turn(struct node *node)
      * rows themselves. */
     LIST_EACH (item, &node->calls->fetching) {
         struct node_call *call = CALL_OF(item);
-        struct why why;
-        if (prefetch_result(call->priv.prefetch, &why) != ERR_WOULD_WAIT)
+        if (is_wait_over(node_group(node, call->slot), call))
             restart_call(node_group(node, call->slot), call);
     }
 }

@@ -26,6 +26,8 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
         uint8_t kind = command_kind_of(blob_bytes(payload));
         if (kind == COMMAND_DELETE_JOB || kind == COMMAND_FORGET)
             group->last_name_removal = ret_pos->index;
+        if (kind == COMMAND_DELETE)
+            *checked_last_delete(group, payload) = ret_pos->index;
 
         /* Count the entry against the free disk space. The core only borrows the payload, so the group keeps it. */
         space_use_share(group->node, payload->len);
@@ -139,7 +141,7 @@ static void propose_call(struct group *group, struct node_call *call)
         return;
     }
 
-    if (!checked_allows(group, call))
+    if (!checked_allows(group, call) || !checked_knows_deletes(group, call))
         return;
 
     /* Refuse an edit by a blocked user. A new leader skips this until it has applied an entry of its own term, because

@@ -64,6 +64,8 @@ struct group_calls {
     struct list reads_waiting;  /* reads that wait until call->priv.index is applied, by that index */
     struct list leaderless;     /* calls that wait for the next leader */
     struct list transfers;      /* transfers that wait until the chosen node leads */
+    /* By channel_hash modulo their number: the log index of the last DELETE that this node has proposed */
+    raft_index last_deletes[16];
 };
 
 /* ---- admission.c ----------------------------------------------------------------------------- */

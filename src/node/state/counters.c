@@ -50,7 +50,7 @@ void stats_deletes(struct node *node, const struct msg_result *result)
     /* Count only commands that have left a record in the delete log (`logged`). An edit has such a record too, but
      * does not count as a delete. */
     const struct msg_delete_result *deleted = &result->deleted;
-    if (!deleted->logged || result->kind == COMMAND_EDIT)
+    if (!deleted->logged || result->kind == COMMAND_EDIT || result->kind == COMMAND_CLOSE)
         return;
 
     /* A delete counts as a range if it covers more than one message, including those that were already deleted. */

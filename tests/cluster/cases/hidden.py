@@ -82,7 +82,7 @@ def check_routes(node):
     equal(dry_run["message_count"], 6)
 
     *exported, totals = lines(node, "GET", ROOM + "/messages:export")
-    equal(["expired_by" in line for line in exported], [True, False, True, False, True])
+    equal(["expired_before" in line for line in exported], [True, False, True, False, True])
     equal((totals["message_count"], totals["expired_count"]), (2, 3))
     *exported, totals = lines(node, "POST", "/v1/messages:export", SELECTOR)
     equal((sorted(texts(exported)), totals["expired_count"]), (["held", *shown], 4))

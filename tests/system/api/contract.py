@@ -70,7 +70,7 @@ class Contract:
             # As in the server, a value may be empty, except before a verb: /v1/jobs/:cancel is the job ":cancel".
             pattern = re.sub(r"\{\w+\}", "[^/]*", re.sub(r"\{\w+\}:", "[^/]+:", name)).replace(".", r"\.")
             self.paths.append((re.compile(pattern + "$"), name, operations))
-        self.paths.sort(key=lambda row: row[1].count("{"))
+        self.paths.sort(key=lambda row: (row[1].count("{"), "}:" not in row[1]))
 
     def resolve(self, value):
         while "$ref" in value:

@@ -31,6 +31,7 @@ MODULES = [
     "test_sync",
     "test_consumers",
     "test_edits",
+    "test_open_messages",
     "test_import",
     "test_input",
     "test_converter",

@@ -45,13 +45,15 @@ def test_examples_are_accepted(daemon):
     """The example of each request body is accepted."""
     contract, client = contract_of(daemon), Client(daemon)
     client.fill((7, "example"), 300)
+    client.send((7, "open example"), "", state="open")
     for name, operations in contract.document["paths"].items():
         for method, operation in operations.items():
             content = operation.get("requestBody", {}).get("content", {})
             example = content.get("application/json", {}).get("example")
             if example is None or "transfer-leader" in name or "full-sync" in name or "admin/nodes" in name:
                 continue
-            target = concrete(name, channel_type=7, channel_id="example", slot=7)
+            channel_id = "open%20example" if name.endswith((":append", ":close")) else "example"
+            target = concrete(name, channel_type=7, channel_id=channel_id, slot=7)
             reply = client.ask(method.upper(), target, example)
             check(reply.status in (200, 201, 202), reply)
 

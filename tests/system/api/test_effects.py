@@ -14,7 +14,19 @@ from .test_contract import contract_of
 CHANNEL = "/v1/channels/{channel_type}/{channel_id}"
 FIRST_MS, HOUR_MS = 1_700_000_000_000, 3_600_000
 HERE = "NAMESPACE"  # stands for the beginning of the names of one trial
-NOT_DESTRUCTIVE = ("/messages", ":batch", ":sync", ":count", ":search", ":export", "/send", "/messagesync", "/marks")
+NOT_DESTRUCTIVE = (
+    "/messages",
+    ":append",
+    ":close",
+    ":batch",
+    ":sync",
+    ":count",
+    ":search",
+    ":export",
+    "/send",
+    "/messagesync",
+    "/marks",
+)
 
 VALUES = {
     **{name: 2 for name in ("start_seq", "start_msg_seq", "start_message_seq")},

@@ -121,6 +121,9 @@ def tenant_changes(tenant):
     tenant.ask("POST", "/v1/messages:batch", {"messages": [channel | {"payload": "c", "client_msg_no": "c"}]})
     tenant.ask("POST", "/message/send", channel | {"payload": "ZA==", "from_uid": "bob", "client_msg_no": "w"})
     tenant.ask("POST", "/v1/channels/2/m-new/messages", {"payload": "e", "client_msg_no": "e"})
+    tenant.ask("POST", "/v1/channels/2/m-new/messages", {"payload": "", "state": "open", "client_msg_no": "o"})
+    tenant.ask("POST", "/v1/channels/2/m-new/messages/2:append", {"offset": 0, "text": "o"})
+    tenant.ask("POST", "/v1/channels/2/m-new/messages/2:close", {"offset": 1})
     for dry_run in (True, False):
         tenant.ask("PUT", "/v1/retention/own", OWN | {"max_messages": 1 if dry_run else 99, "dry_run": dry_run})
         tenant.ask("PUT", f"{room}/retention", {"max_age": "9d", "dry_run": dry_run})

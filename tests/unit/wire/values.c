@@ -303,6 +303,24 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->edit.salt[rng_below(rng, MESSAGE_SALT_BYTES)] = 7;
         ret->edit.origin.reason = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
         break;
+    case COMMAND_CLOSE:
+        ret->grow.form = (uint8_t)rng_below(rng, GROW_REPLACES + 1);
+        ret->grow.state = gen_bool(rng) ? MESSAGE_COMPLETE : MESSAGE_STOPPED;
+        ret->grow.payload_encoding = (uint8_t)rng_below(rng, PAYLOAD_JSON + 1);
+        ret->grow.salt[rng_below(rng, MESSAGE_SALT_BYTES)] = 7;
+        ret->grow.origin.operator_name = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
+        __attribute__((fallthrough));
+    case COMMAND_GROW:
+        ret->grow.channel = gen_channel(rng, arena);
+        ret->grow.seq = gen_number(rng) | 1;
+        ret->grow.offset = rng_below(rng, 1000000);
+        ret->grow.text = gen_bytes(rng, arena, 0, 300);
+        break;
+    case COMMAND_LAPSE:
+        ret->lapse.channel = gen_channel(rng, arena);
+        ret->lapse.seq = gen_number(rng);
+        ret->lapse.until_ms = gen_number(rng);
+        break;
     case COMMAND_RULES: {
         struct retention_rule *rule = arena_alloc(arena, sizeof(*rule));
         *rule = (struct retention_rule){bytes_of_string("all"),
@@ -696,6 +714,17 @@ bool same_command(const struct command *a, const struct command *b)
                a->edit.payload_encoding == b->edit.payload_encoding &&
                memcmp(a->edit.salt, b->edit.salt, MESSAGE_SALT_BYTES) == 0 &&
                bytes_is_equal(a->edit.origin.reason, b->edit.origin.reason);
+    case COMMAND_GROW:
+    case COMMAND_CLOSE:
+        return channel_is_equal(a->grow.channel, b->grow.channel) && a->grow.seq == b->grow.seq &&
+               a->grow.offset == b->grow.offset && bytes_is_equal(a->grow.text, b->grow.text) &&
+               a->grow.form == b->grow.form && a->grow.state == b->grow.state &&
+               a->grow.payload_encoding == b->grow.payload_encoding &&
+               memcmp(a->grow.salt, b->grow.salt, MESSAGE_SALT_BYTES) == 0 &&
+               bytes_is_equal(a->grow.origin.operator_name, b->grow.origin.operator_name);
+    case COMMAND_LAPSE:
+        return channel_is_equal(a->lapse.channel, b->lapse.channel) && a->lapse.seq == b->lapse.seq &&
+               a->lapse.until_ms == b->lapse.until_ms;
     case COMMAND_RULES:
         return same_rules(&a->rules.rules, &b->rules.rules) && a->rules.is_copy == b->rules.is_copy;
     case COMMAND_DROP_SENDERS:
