@@ -68,10 +68,11 @@ static inline uint64_t message_version(const struct message_body *body)
     return (uint64_t)body->edits + 1;
 }
 
-/* Returns the time at which a message expires. body->expire_s must not be 0. */
+/* Returns the time at which a message expires. body->expire_s must not be 0. For an abandoned message, whose expire_s is
+ * 1, that time has passed by any clock. */
 static inline uint64_t message_expires_ms(const struct message_body *body, uint64_t timestamp_ms)
 {
-    return timestamp_ms + body->expire_s * UINT64_C(1000);
+    return (body->state == MESSAGE_ABANDONED ? 0 : timestamp_ms) + body->expire_s * UINT64_C(1000);
 }
 
 /* Returns the table of the body's members (fields.h). Their order is part of the stored format. */

@@ -222,8 +222,8 @@ static enum err read_state(struct request *req, struct message_input *item, cons
     if (command_original_is_import(&item->original)) {
         message->state = message->state == MESSAGE_OPEN ? MESSAGE_STOPPED : message->state;
         message->question_seq = 0;
-        bool would_stay = message->state == MESSAGE_ABANDONED && message->expire_s == 0;
-        return would_stay ? why_set(why, ERR_BAD_PARAMETER, "an abandoned message needs 'expires_at'") : OK;
+        message->expire_s = message->state == MESSAGE_ABANDONED ? 1 : message->expire_s;
+        return OK;
     }
     if (message->state != MESSAGE_OPEN || req->route->message_members != NULL)
         return why_set(why, ERR_BAD_PARAMETER,

@@ -96,7 +96,7 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
         at = LITERAL_PUT(at, ",\"edited_at\":");
         at = digits_put(at, message->body.edited_ms);
     }
-    if (message->body.expire_s != 0) {
+    if (message->body.expire_s != 0 && message->body.state != MESSAGE_ABANDONED) {
         at = LITERAL_PUT(at, ",\"expires_at\":");
         at = digits_put(at, message_expires_ms(&message->body, message->timestamp_ms));
     }

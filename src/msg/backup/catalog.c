@@ -77,6 +77,15 @@ static int compare_seq_with_edit(const void *seq, const void *edit)
     return compare_u64s(seq, &((const struct listed_edit *)edit)->seq);
 }
 
+bool listed_is_replaced_after(const struct listed_channel *channel, uint64_t seq, uint64_t log_index)
+{
+    if (channel->edits_count == 0)
+        return false;
+    const struct listed_edit *edit =
+        bsearch(&seq, channel->edits, channel->edits_count, sizeof(*edit), compare_seq_with_edit);
+    return edit != NULL && edit->log_index > log_index && !edit->is_growth;
+}
+
 uint64_t listed_last_edit_index(const struct listed_channel *channel, uint64_t seq)
 {
     if (channel->edits_count == 0)

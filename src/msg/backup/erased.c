@@ -231,7 +231,7 @@ static enum err judge_by_backups(struct merge_filter *filter, const struct liste
     const struct listed_channel *now = find_now(filter, channel);
     uint64_t edit_index = row->message.edit.log_index;
     bool is_deleted = erased_lacks_seq(filter, channel, row->seq);
-    bool is_replaced = now != NULL && listed_last_edit_index(now, row->seq) > edit_index;
+    bool is_replaced = now != NULL && listed_is_replaced_after(now, row->seq, edit_index);
 
     *ret = is_selected_by_running_job(filter, row) ? VERDICT_ERASED : VERDICT_KEEP;
     if (*ret == VERDICT_ERASED || !(is_deleted || is_replaced))

@@ -99,6 +99,8 @@ struct listed_channel *catalog_find(struct msg_catalog *catalog, struct channel 
 bool listed_has_message(const struct listed_channel *channel, uint64_t seq);
 /* Returns the log index of the last edit of a message; 0: none. */
 uint64_t listed_last_edit_index(const struct listed_channel *channel, uint64_t seq);
+/* Whether an edit after this log index has replaced the text of the message. Growth replaces nothing. */
+bool listed_is_replaced_after(const struct listed_channel *channel, uint64_t seq, uint64_t log_index);
 
 static inline void message_sum_add(struct message_sum *sum, struct hash128 hash)
 {
