@@ -7,7 +7,7 @@ SIM_SHARED := language scenario simulate tally
 SIM_CORE := core_model core_disk core_checks core_backend core_expect
 SIM_NODE := copies node_sim node_witness node_clients node_checks node_expect \
             node_converge node_members node_versions node_audit node_damage node_restore node_purge node_users node_forget node_expiry \
-            node_senders node_holds node_hidden node_time node_import node_marks node_rolling node_sick node_space node_volumes node_readers node_waiters node_consumers node_schedule node_edits node_progress node_backend
+            node_senders node_holds node_hidden node_time node_import node_marks node_rolling node_sick node_space node_volumes node_readers node_waiters node_consumers node_schedule node_edits node_open node_progress node_backend
 sim_objs = $(patsubst %,$(PLAIN)/tests/sim/%.o,$(1))
 SIM_CORE_LIBS := $(call archives,raft base)
 SIM_NODE_LIBS := $(TEST_LIB) $(call archives,restore backup text node $(NEED_node))

@@ -234,6 +234,7 @@ CLIENT_VERB(do_send, clients_send)
 CLIENT_VERB(do_retry, clients_retry)
 CLIENT_VERB(do_delete, clients_delete)
 CLIENT_VERB(do_edit, clients_edit)
+CLIENT_VERB(do_grow, clients_grow)
 CLIENT_VERB(do_retain, clients_retain)
 CLIENT_VERB(do_forget, clients_forget)
 CLIENT_VERB(do_consume, clients_consume)
@@ -622,6 +623,7 @@ static const struct {
     {"retry", do_retry},
     {"delete", do_delete},
     {"edit", do_edit},
+    {"grow", do_grow},
     {"retain", do_retain},
     {"rule", do_rule},
     {"legal-hold", do_legal_hold},

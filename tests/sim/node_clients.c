@@ -212,6 +212,8 @@ static void op_show_result(struct op *op)
         return;
     }
     witness_result(world->sim->witness, op->slot, result, op->number);
+    if (op->kind == OP_GROW) /* its command does not name it */
+        op->at_index = result->log_index;
     if (result->log_index != op->at_index)
         op_fail(op, "I35: an answer names another index than the one where it was applied");
     if (result->appends_count > 0)
@@ -220,7 +222,7 @@ static void op_show_result(struct op *op)
     op->already_deleted = result->deleted.already_deleted;
     if (op->kind == OP_DELETE)
         op->first.err = result->deleted.err;
-    if (op->kind == OP_EDIT)
+    if (op->kind == OP_EDIT || op->kind == OP_GROW)
         op->first = (struct msg_append_result){.err = result->edited.err, .duplicate = result->edited.duplicate};
 }
 
@@ -240,7 +242,7 @@ static void op_answered(struct op *op, enum err err)
     op_check(op);
     if (err == OK && (op->kind == OP_READ || op->kind == OP_SYNC))
         op_show_page(op);
-    else if (err == OK && (op->kind == OP_SEND || op->kind == OP_DELETE || op->kind == OP_EDIT))
+    else if (err == OK && (op->kind == OP_SEND || op->kind == OP_DELETE || op->kind == OP_EDIT || op->kind == OP_GROW))
         op_show_result(op);
     else if (err == OK && op->marked_job != NULL)
         op_spread_marked_job(op);
@@ -378,6 +380,11 @@ static enum step op_send(struct op *op, struct machine *machine, const struct wo
     if (machine_is_live(machine) && node_level_is_reached(machine->node, WIRE_LEVEL_3)) {
         command.flags = COMMAND_DATED;
         command.append.sent_ms = node_trusted_ms(machine->node);
+        if (op->lease_s != 0) {
+            messages[0].state = MESSAGE_OPEN;
+            messages[0].lease_s = (uint32_t)op->lease_s;
+            messages[0].question_seq = op->question_seq;
+        }
     }
     if (op_meets_mark(op, machine, &command)) {
         op->is_done = true;
@@ -405,6 +412,10 @@ enum step clients_send(struct clients *clients, struct machine *machine, const s
     snprintf(op->no, sizeof(op->no), "%s", no == NULL ? "" : no);
     snprintf(op->from, sizeof(op->from), "%s", from == NULL ? "" : from);
     op_plan_import(op, words);
+    const struct witness_channel *channel = witness_channel(clients->world->sim->witness, op->slot, op_channel(op));
+    uint64_t last_seq = channel == NULL ? 0 : channel->last_seq, back = words_number(words, "answers", 0);
+    op->lease_s = words_number(words, "open", 0);
+    op->question_seq = back == 0 ? 0 : last_seq + 1 - MIN(back, last_seq);
     /* Payloads are different, except for messages with the same client_msg_no. */
     if (no != NULL)
         snprintf(op->payload, sizeof(op->payload), "%.20s:%.20s", words->words_count > 3 ? words->word[3] : "x", no);
@@ -434,6 +445,8 @@ enum step clients_retry(struct clients *clients, struct machine *machine, const 
     op->seq = first->seq;
     op->time_ms = first->time_ms;
     op->holes = first->holes;
+    op->lease_s = first->lease_s;
+    op->question_seq = first->question_seq;
     op->import_count = first->import_count;
     memcpy(op->channel, first->channel, sizeof(op->channel));
     memcpy(op->no, first->no, sizeof(op->no));
@@ -609,7 +622,13 @@ enum step clients_user(struct clients *clients, struct machine *machine, const s
 enum step clients_command(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,
                           const struct command *command)
 {
-    struct op *op = op_new(clients, machine, words, OP_USER);
+    return clients_start(clients, machine, words, OP_USER, slot, command);
+}
+
+enum step clients_start(struct clients *clients, struct machine *machine, const struct words *words, enum op_kind kind,
+                        slot_id slot, const struct command *command)
+{
+    struct op *op = op_new(clients, machine, words, kind);
     op->slot = slot;
     op->call.kind = NODE_CALL_COMMAND;
     op->call.command = command_encode(command);

@@ -8,7 +8,7 @@
 #include "node_witness.h"
 #include "node_sim.h"
 
-enum op_kind { OP_SEND, OP_DELETE, OP_READ, OP_TRANSFER, OP_RETAIN, OP_MEMBER, OP_USER, OP_SYNC, OP_EDIT };
+enum op_kind { OP_SEND, OP_DELETE, OP_READ, OP_TRANSFER, OP_RETAIN, OP_MEMBER, OP_USER, OP_SYNC, OP_EDIT, OP_GROW };
 
 struct op {
     struct clients *clients;
@@ -23,7 +23,8 @@ struct op {
     uint64_t time_ms, holes; /* of an import, with seq; holes: a bit for each message that is one */
     uint64_t import_count;   /* of an import without seq: the count in the import position of its first message */
     bool adjusts_times;
-    struct command *marked_job; /* in the witness's arena; the BEGIN that the other slots get after this op */
+    uint64_t lease_s, question_seq; /* of an open message */
+    struct command *marked_job;     /* in the witness's arena; the BEGIN that the other slots get after this op */
     bool is_open, is_done;
     bool finalizes; /* finalizes an upgrade */
     enum err err;
@@ -61,6 +62,9 @@ enum step clients_hold(struct clients *clients, struct machine *machine, const s
 enum step clients_forget(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_retain(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_delete(struct clients *clients, struct machine *machine, const struct words *words);
+enum step clients_grow(struct clients *clients, struct machine *machine, const struct words *words); /* node_open.c */
+enum step clients_start(struct clients *clients, struct machine *machine, const struct words *words, enum op_kind kind,
+                        slot_id slot, const struct command *command);
 enum step clients_edit(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_read(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_sync(struct clients *clients, struct machine *machine, const struct words *words);

@@ -8,13 +8,25 @@ struct witness_text witness_text(const struct witness_message *message, uint64_t
     for (uint32_t i = message->edits_count; i > 0; i--)
         if (message->edits[i - 1].index <= index)
             return message->edits[i - 1];
-    return (struct witness_text){.index = message->append_index, .version = 1, .payload = message->payload};
+    return (struct witness_text){.index = message->append_index,
+                                 .version = 1,
+                                 .payload = message->payload,
+                                 .state = message->lease_ms != 0 ? MESSAGE_OPEN : MESSAGE_COMPLETE};
 }
 
 bool witness_text_fits(struct witness_text want, const struct message_body *got)
 {
-    return message_version(got) == want.version && got->edited_ms == want.edited_ms &&
+    return message_version(got) == want.version && got->edited_ms == want.edited_ms && got->state == want.state &&
            bytes_is_equal(got->payload, want.payload);
+}
+
+void witness_add_text(struct witness *witness, struct witness_message *message, struct witness_text text)
+{
+    if (message->edits_count == message->edits_capacity)
+        message->edits = arena_grow(&witness->arena, message->edits, message->edits_count, &message->edits_capacity,
+                                    sizeof(*message->edits));
+    text.payload = arena_copy(&witness->arena, text.payload);
+    message->edits[message->edits_count++] = text;
 }
 
 /* Whether the delete log still has the record of an erasure at this log index. */
@@ -43,6 +55,8 @@ static struct msg_edit_result judge(const struct witness *witness, slot_id slot,
         ret.err = ERR_VERSION_MISMATCH;
     } else if (witness_is_blocked(witness, slot, message->from_uid)) {
         ret.err = ERR_USER_BLOCKED;
+    } else if (now.state == MESSAGE_OPEN) {
+        ret.err = ERR_MESSAGE_OPEN;
     }
     return ret;
 }
@@ -66,12 +80,10 @@ bool witness_apply_edit(struct witness *witness, slot_id slot, uint64_t index, c
     result->version++;
     result->edited_ms = MAX(command->time_ms, MAX(message->timestamp_ms, result->edited_ms));
     result->delete_index = channel->row_index = index;
-    if (message->edits_count == message->edits_capacity)
-        message->edits = arena_grow(&witness->arena, message->edits, message->edits_count, &message->edits_capacity,
-                                    sizeof(*message->edits));
-    message->edits[message->edits_count++] =
-        (struct witness_text){index, result->version, result->edited_ms, arena_copy(&witness->arena, edit->payload),
-                              .erases = (command->flags & COMMAND_ERASE) != 0};
+    witness_add_text(witness, message,
+                     (struct witness_text){index, result->version, result->edited_ms, edit->payload,
+                                           .erases = (command->flags & COMMAND_ERASE) != 0,
+                                           .state = witness_state(message)});
     tally_add(events, result->version == 2 ? "EDITED" : "EDITED_AGAIN", 1);
     return true;
 }

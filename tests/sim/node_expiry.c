@@ -79,7 +79,8 @@ struct command_limits witness_limits(const struct witness_slot *slot, const stru
 
 static bool is_ttl_over(const struct witness_message *message, uint64_t now_ms)
 {
-    return message->ttl_ms != 0 && message->timestamp_ms + message->ttl_ms < now_ms;
+    return witness_state(message) == MESSAGE_ABANDONED ||
+           (message->ttl_ms != 0 && message->timestamp_ms + message->ttl_ms < now_ms);
 }
 
 static uint64_t count_from(const struct witness_channel *channel, uint64_t seq)
@@ -95,6 +96,8 @@ void witness_check_expiry(struct witness *witness, slot_id slot, const struct wi
 {
     const struct command_limits limits = witness_limits(&witness->slots[slot], channel);
     bool is_ttl = bytes_is_equal(reason, bytes_of_string("ttl"));
+    if (is_ttl && witness_state(&channel->messages[seq - 1]) == MESSAGE_ABANDONED)
+        return;
     bool is_idle = bytes_is_equal(reason, bytes_of_string("max_idle"));
     uint64_t idle_seq = seq <= channel->gap_seq ? channel->gap_seq : channel->last_seq;
     const struct witness_message *message = &channel->messages[(is_idle ? idle_seq : seq) - 1];
@@ -153,6 +156,9 @@ static const char *late_by(struct world *world, slot_id slot, const struct witne
 {
     const struct command_limits limits = witness_limits(&world->sim->witness->slots[slot], channel);
     uint64_t count = count_from(channel, 1), max = limits.max_messages;
+    for (const struct witness_message *one = channel->messages; one != channel->messages + channel->last_seq; one++)
+        if (witness_state(one) == MESSAGE_OPEN && is_overdue(world, slot, one->until_ms, 1, waited_ms))
+            return "a lease";
     if (witness_is_held(&world->sim->witness->slots[slot], channel->name))
         return NULL;
     for (uint64_t i = 0; i < channel->last_seq; i++) {

@@ -22,7 +22,8 @@ static bool is_over(uint64_t timestamp_ms, uint64_t age_ms, uint64_t now_ms)
 bool witness_may_have_expired(const struct witness_channel *channel, uint64_t seq, uint64_t now_ms)
 {
     const struct witness_message *message = &channel->messages[seq - 1];
-    return is_over(message->timestamp_ms, witness_lowest(message->ttl_ms, channel->shortest_ms), now_ms);
+    return witness_text(message, UINT64_MAX).state == MESSAGE_ABANDONED ||
+           is_over(message->timestamp_ms, witness_lowest(message->ttl_ms, channel->shortest_ms), now_ms);
 }
 
 static bool is_idle_at(const struct witness_channel *channel, uint64_t idle_ms, uint64_t now_ms)
@@ -77,7 +78,8 @@ static void find_shown(const struct witness_slot *slot, const struct witness_cha
         const struct witness_message *message = &channel->messages[seq - 1];
         if (message->delete_index != 0)
             continue;
-        bool has_expired = is_idle || witness_is_before_gap(channel, seq, limits.max_idle_ms, now_ms) ||
+        bool has_expired = is_idle || witness_state(message) == MESSAGE_ABANDONED ||
+                           witness_is_before_gap(channel, seq, limits.max_idle_ms, now_ms) ||
                            is_over(message->timestamp_ms, witness_lowest(message->ttl_ms, limits.max_age_ms), now_ms);
         if (has_expired && !witness_is_held(slot, channel->name))
             ++*ret_hidden;

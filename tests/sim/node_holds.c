@@ -71,6 +71,9 @@ bool witness_refuses_for_hold(struct witness *witness, slot_id slot, uint64_t in
     } else if (command->kind == COMMAND_EDIT) {
         channel = command->edit.channel;
         origin = &command->edit.origin;
+    } else if (command->kind == COMMAND_CLOSE && command->grow.form == GROW_REPLACES) {
+        channel = command->grow.channel;
+        origin = NULL;
     } else if (command->kind == COMMAND_FORGET) {
         channel = command->forget.channel;
         origin = NULL;

@@ -69,7 +69,8 @@ static struct msg_append_result result_of_used(const struct witness_channel *cha
         return (struct msg_append_result){.err = ERR_SEQ_TAKEN};
     if (first->delete_index != 0)
         return (struct msg_append_result){.seq = original->seq, .duplicate = true, .deleted = true};
-    if ((first->edits_count == 0 && !original->is_withheld && !bytes_is_equal(first->payload, message->payload)) ||
+    const struct witness_text text = witness_text(first, UINT64_MAX);
+    if ((text.version == 1 && !original->is_withheld && !bytes_is_equal(text.payload, message->payload)) ||
         first->ttl_ms != message->expire_s * UINT64_C(1000) || !bytes_is_equal(first->from_uid, message->from_uid) ||
         !bytes_is_equal(first->client_msg_no, message->client_msg_no) ||
         (original->timestamp_ms != 0 && original->timestamp_ms != first->timestamp_ms))
@@ -99,7 +100,7 @@ bool witness_import_skips(const struct witness_channel *channel, uint64_t index,
     if (original->seq != 0) {
         const struct witness_message *first =
             original->seq <= channel->last_seq ? &channel->messages[original->seq - 1] : NULL;
-        return first != NULL && (first->delete_index != 0 || first->edits_count > 0);
+        return first != NULL && (first->delete_index != 0 || witness_text(first, UINT64_MAX).version > 1);
     }
     struct msg_append_result result = {0};
     return original->import_position.count != 0 &&

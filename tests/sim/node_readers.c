@@ -24,6 +24,8 @@ static const char *const kinds[] = {"phone", "tail", "feed", "worker"};
 struct held {
     uint64_t seq, hash;
     uint64_t message_id, version;
+    uint64_t step; /* rises with each edit, and with each step of growth */
+    bool is_open;
     uint64_t channel_number; /* only the worker needs it */
 };
 
@@ -61,14 +63,21 @@ struct readers {
 };
 
 /* An entry that was never committed can have the message id of another one, so the payload counts too. */
-static struct held held_of(uint64_t seq, uint64_t message_id, uint64_t version, struct bytes payload)
+static struct held held_of(uint64_t seq, uint64_t message_id, struct witness_text text)
 {
-    return (struct held){seq, hash64_of(payload, message_id + version), message_id, .version = version};
+    bool is_open = text.state == MESSAGE_OPEN;
+    uint64_t step = is_open ? text.payload.len : text.version << 32;
+    return (struct held){seq,        hash64_of(text.payload, message_id + step + text.state),
+                         message_id, text.version,
+                         step,       .is_open = is_open};
 }
 
 static struct held held_of_message(const struct msg_message *message)
 {
-    return held_of(message->seq, message->message_id, message_version(&message->body), message->body.payload);
+    const struct message_body *body = &message->body;
+    return held_of(
+        message->seq, message->message_id,
+        (struct witness_text){.version = message_version(body), .payload = body->payload, .state = body->state});
 }
 
 static void messages_add(struct messages *messages, struct held held)
@@ -147,10 +156,10 @@ static const struct witness_message *witnessed(const struct readers *readers, st
     if (channel == NULL || held.seq > channel->last_seq)
         return NULL;
     const struct witness_message *message = &channel->messages[held.seq - 1];
-    if (held.version > message->edits_count + 1u)
-        return NULL;
-    struct bytes payload = held.version == 1 ? message->payload : message->edits[held.version - 2].payload;
-    return held_of(held.seq, message->id, held.version, payload).hash == held.hash ? message : NULL;
+    for (uint32_t i = 0; i <= message->edits_count; i++)
+        if (held_of(held.seq, message->id, i == 0 ? witness_text(message, 0) : message->edits[i - 1]).hash == held.hash)
+            return message;
+    return NULL;
 }
 
 /* The messages that were stored up to one index, and not deleted up to another, as they were there. The caller frees ret.items. */
@@ -164,7 +173,7 @@ static struct messages visible(const struct readers *readers, struct channel nam
         const struct witness_message *message = &channel->messages[seq - 1];
         struct witness_text text = witness_text(message, deleted);
         if (message->append_index <= stored && (message->delete_index == 0 || message->delete_index > deleted))
-            messages_add(&ret, held_of(seq, message->id, text.version, text.payload));
+            messages_add(&ret, held_of(seq, message->id, text));
     }
     return ret;
 }
@@ -234,9 +243,12 @@ static void check_copy(const struct answered *it)
         struct held held = copy->held.items[i];
         const struct held *now = messages_find(&allowed, held);
         bool is_last = now != NULL && messages_has(&needed, *now); /* otherwise its last change is still to come */
-        if (is_last && held.version < now->version)
+        /* The feed sends no growth, and of a hidden message only the delete. */
+        if (is_last && it->kind == WORKER && held.is_open && now->version == 1)
+            is_last = !now->is_open && !may_be_hidden(it->readers, name, held.seq);
+        if (is_last && held.step < now->step)
             fail(it, "I73: after a complete sync, a reader has a replaced text of seq", held.seq);
-        else if (now == NULL || (held.version == now->version && held.hash != now->hash))
+        else if (now == NULL || (held.step == now->step && held.hash != now->hash))
             fail(it, "I61: after a complete sync, a reader has the deleted seq", held.seq);
     }
     for (uint32_t i = 0; i < needed.count; i++) {
@@ -255,7 +267,7 @@ static void check_order(const struct answered *it, struct held sent)
 {
     const struct held *old = messages_find(&it->copy->held, sent);
     bool is_ordered = it->kind == PHONE || it->kind == TAIL || it->applied_index >= it->copy->seen_index;
-    if (old != NULL && old->version > sent.version && is_ordered)
+    if (old != NULL && old->step > sent.step && is_ordered)
         fail(it, "I73: a reader gets an older version than it has of seq", sent.seq);
     it->copy->seen_index = MAX(it->copy->seen_index, it->applied_index);
 }
@@ -265,6 +277,8 @@ static void replace(const struct answered *it, const struct msg_message *message
     struct held sent = held_of_message(message), *old = messages_find(&it->copy->held, sent);
     check_order(it, sent);
     tally_add(&it->readers->world->sim->events, it->kind == WORKER ? "WORKER_EDITED" : "READER_EDITED", old != NULL);
+    tally_add(&it->readers->world->sim->events, it->kind == WORKER ? "WORKER_CLOSED" : "READER_GROWN",
+              old != NULL && old->is_open);
     if (old != NULL) {
         sent.channel_number = old->channel_number;
         *old = sent;

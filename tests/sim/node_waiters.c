@@ -71,7 +71,8 @@ static bool has_missed(struct world *world, node_id id, int i)
     const struct witness_channel *channel = witness_channel(world->sim->witness, slot_of(world, i), channel_of(i));
     for (uint64_t k = 0; channel != NULL && k < channel->last_seq; k++) {
         const struct witness_message *message = &channel->messages[k];
-        if (!message->is_hole && MAX(message->append_index, message->delete_index) > history->waiters[i].index)
+        if (!message->is_hole &&
+            MAX(witness_text(message, UINT64_MAX).index, message->delete_index) > history->waiters[i].index)
             return true;
     }
     return false;

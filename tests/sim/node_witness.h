@@ -9,11 +9,12 @@
 #include "node_sim.h"
 #include "wire/command.h"
 
-/* One version of a message. */
+/* One version of a message, or one step of its growth. */
 struct witness_text {
     uint64_t index, version, edited_ms; /* index: of the entry that stored it */
     struct bytes payload;
-    bool erases; /* the edit that stored it */
+    bool erases;   /* the edit that stored it */
+    uint8_t state; /* enum message_state */
 };
 
 struct witness_message {
@@ -29,6 +30,8 @@ struct witness_message {
     struct bytes payload, from_uid, client_msg_no; /* payload: the first one */
     struct witness_text *edits;                    /* in the arena */
     uint32_t edits_count, edits_capacity;
+    uint64_t first_ttl_ms;                     /* ttl_ms changes when it is abandoned */
+    uint64_t lease_ms, until_ms, question_seq; /* lease_ms 0: it was never open */
 };
 
 struct witness_channel {
@@ -194,8 +197,15 @@ void witness_check_forgotten(struct witness *witness, struct store *store, slot_
 /* node_edits.c: the version that a message has at this index, or had when it was deleted. */
 struct witness_text witness_text(const struct witness_message *message, uint64_t index);
 bool witness_text_fits(struct witness_text want, const struct message_body *got);
+void witness_add_text(struct witness *witness, struct witness_message *message, struct witness_text text);
 /* Returns whether the edit took effect. */
 bool witness_apply_edit(struct witness *witness, slot_id slot, uint64_t index, const struct command *command);
+/* node_open.c */
+uint8_t witness_state(const struct witness_message *message); /* now; a deleted message is not open */
+enum err witness_refuses_begin(const struct witness_channel *channel, uint64_t index,
+                               const struct message_body *message);
+/* Applies GROW, CLOSE and LAPSE. Returns whether that has replaced a text. */
+bool witness_apply_grow(struct witness *witness, slot_id slot, uint64_t index, const struct command *command);
 /* node_import.c. Both set *ret and return true if the message is not to be stored. */
 bool witness_seq_is_used(const struct witness_channel *channel, uint64_t index, uint64_t time_ms,
                          const struct message_body *message, const struct command_original *original, enum err *refusal,

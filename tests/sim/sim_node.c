@@ -331,6 +331,54 @@ static void draw_edit(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
 }
 
+static void draw_growth(struct rng *rng, struct buf *line, void *state, char channel)
+{
+    static const char *const extras[] = {"",       "",         "", "", " size=0", " again=3", " again=4 size=0",
+                                         " gap=1", " size=900"};
+    static const char *const closes[] = {"complete",
+                                         "complete",
+                                         "complete form=wraps",
+                                         "stopped form=nothing",
+                                         "stopped form=replaces",
+                                         "abandoned form=nothing"};
+    buf_printf(line, "grow %u %c", any_node(rng, state), channel);
+    buf_printf(line, " skip=%u", one_in(rng, 3) ? (unsigned)rng_below(rng, 3) : 0);
+    buf_append_string(line, extras[rng_below(rng, ARRAY_LEN(extras))]);
+    if (one_in(rng, 4))
+        buf_printf(line, " close=%s", closes[rng_below(rng, ARRAY_LEN(closes))]);
+    draw_timeout(rng, line);
+    buf_put_u8(line, '\n');
+}
+
+/* Answers keep to two channels, so that most steps find an open message. Some race with a delete or a reader. */
+static void draw_answer(struct rng *rng, struct buf *line, void *state)
+{
+    struct drawn *d = state;
+    char channel = (char)('a' + rng_below(rng, 2));
+    if (one_in(rng, 2)) {
+        buf_printf(line, "send %u %c \"m\"", any_node(rng, d), channel);
+        buf_printf(line, " open=%u", one_in(rng, 3) ? 3600 : (unsigned)rng_between(rng, 1, 20));
+        buf_printf(line, " answers=%u", (unsigned)rng_below(rng, 4));
+        buf_printf(line, " no=k%u", one_in(rng, 8) ? (unsigned)rng_below(rng, 3) : ++d->numbers);
+        if (one_in(rng, 2))
+            buf_printf(line, " from=%s", any_user(rng));
+        if (d->has_expiry && one_in(rng, 6))
+            buf_printf(line, " ttl=%u", (unsigned)rng_between(rng, 1, 40));
+        buf_append_string(line, "\nrun 100\n");
+        d->seq_guess++;
+    }
+    if (one_in(rng, 3)) {
+        buf_printf(line, "sync %u %c", any_node(rng, d), channel);
+        buf_printf(line, " %s\n", one_in(rng, 2) ? "feed" : "tail");
+    }
+    if (one_in(rng, 8))
+        buf_printf(line, "delete %u %c tail:1 clamp=1\n", any_node(rng, d), channel);
+    for (uint64_t left = rng_between(rng, 1, 3); left > 0; left--) {
+        draw_growth(rng, line, state, channel);
+        buf_append_string(line, left > 1 ? "run 100\n" : "");
+    }
+}
+
 /* Messages with their times, mostly with seqs and holes, or with marks. They are often repeated after a delete. */
 static void draw_import(struct rng *rng, struct buf *line, void *state)
 {
@@ -1167,6 +1215,7 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {4, draw_import},
         {7, draw_delete},
         {9, draw_edit},
+        {8, draw_answer},
         {2, draw_user},
         {one_in(rng, 2) ? 1 : 0, draw_erasure},
         {2, draw_forget_channel},
@@ -1232,6 +1281,7 @@ static const struct generator generator = {
             "disk_full old_data_directory new_data_directory ANSWERED "
             "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE WAITER_REMOTE WAITER_UNLISTED "
             "edit EDITED EDITED_AGAIN EDIT_REPEATED EDIT_REFUSED READER_EDITED WORKER_EDITED "
+            "grow GROWN CLOSED LAPSED GROW_REFUSED ANSWER_DELETED READER_GROWN WORKER_CLOSED "
             "sick SICK ALL_SICK hot HOT rolling ROLLED MORE_REPLICAS FEWER_REPLICAS REPLICAS_CANCELLED "
             "lose return REPLACED LOST_MAJORITY LOST_IN_CHANGE RETURNED_BEFORE RETURNED_DURING RETURNED_AFTER "
             "IMPORT_ERASED IMPORT_OVERTAKEN "
