@@ -44,6 +44,10 @@ bench-cost: all ## measure CPU time and disk writes for each operation (ARGS=--a
 bench-marks: all ## measure the room that 100,000 erased users take, and an import beside them (ARGS=--against=FOLDER)
 	$(Q)$(RUN_SUITE).bench.marks $(ARGS)
 
+.PHONY: bench-answers
+bench-answers: all ## measure the CPU time, the writes and the delay of streamed answers (ARGS=--against=CHECKOUT)
+	$(Q)$(RUN_SUITE).bench.answers $(ARGS)
+
 .PHONY: bench-routes
 bench-routes: all ## measure the CPU time of each route for applications, and of import, export and backup (ARGS=--against=FOLDER)
 	$(Q)$(RUN_SUITE).bench.routes $(ARGS)
@@ -87,6 +91,7 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-clients ARGS='--rounds 1 --calls 5 --messages 1000'" \
 	    "once: bench-marks ARGS='--users 1000 --lines 1000'" \
 	    "once: bench-marks ARGS='--own-prefixes 10 --lines 1000'" \
+	    "once: bench-answers ARGS='--seconds 0.5 --only beside'" \
 	    "once: bench-routes ARGS='--messages 20000 --seconds 0.1'" \
 	    "once: bench-search ARGS='--scale 0.05 --rounds 1 --scripts Chinese$(if $(BRIEF_CHAT), --only-lethe)'" \
 	    "once: bench-compare ARGS='--seconds 1 --rounds 1'" \

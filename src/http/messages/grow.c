@@ -21,8 +21,8 @@
 
 enum {
     COMMANDS_MAX = 4, /* of one request; a final payload is tried again if the text has grown since it was read */
-    /* Each append writes the whole row again, so a longer text asks its writer for longer pauses. */
-    PAUSE_MIN_MS = 100,
+    /* Each append costs a round of Raft, and writes the whole row again. So a longer text gets longer pauses. */
+    PAUSE_MIN_MS = 200,
     PAUSE_MAX_MS = 900,
     BYTES_PER_PAUSE_MS = 256
 };
