@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Folds text (fold.h). utf8proc defines the result, but is too slow for each character of a scan. So a table has its
- * result for the characters that stand alone, and it sees only the other *clusters*: a character with its marks. */
+ * result for the characters that stand alone, and it sees only the other *clusters*: a character with its marks.
+ * The most frequent characters need not even the table. */
 #include "msg/query/fold.h"
 
 #include <pthread.h>
@@ -13,6 +14,7 @@ enum {
     /* Sorting the marks of a cluster takes quadratic time. No language has more (Unicode's "stream-safe" text). */
     CLUSTER_MAX_CHARACTERS = 32,
     CLUSTER_MAX_CODES = 8 * CLUSTER_MAX_CHARACTERS, /* when it is folded and decomposed */
+    BLOCK_BYTES = 16,
     TABLE_CODES = 0x10000,
     DOTLESS_I = 0x131,
     DOT_ABOVE = 0x307
@@ -59,19 +61,32 @@ static void fill_table(void)
     }
 }
 
-/* Folds eight characters at once, if all are ASCII. */
-static bool fold_ascii(const uint8_t *at, uint8_t *to)
-{
-    const uint64_t ones = 0x0101010101010101, high_bits = 0x80 * ones;
-    uint64_t eight;
-    memcpy(&eight, at, sizeof(eight));
-    if ((eight & high_bits) != 0)
-        return false;
+typedef uint8_t block __attribute__((vector_size(BLOCK_BYTES)));
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "fold_block counts trailing zeros");
 
-    uint64_t capitals = (eight + (0x80 - 'A') * ones) & ~(eight + (0x7f - 'Z') * ones) & high_bits;
-    eight |= capitals >> 2;
-    memcpy(to, &eight, sizeof(eight));
-    return true;
+/* Folds the next BLOCK_BYTES at once, as far as they are ASCII, or characters that their first bytes show to be folded
+ * already: small Cyrillic letters (U+0430 to U+045F), Chinese (U+4000 to U+9FFF) and most of Korean (U+B000 to U+CFFF).
+ * Returns how many bytes that are. It can stop inside such a character, and begin there. */
+static size_t fold_block(const uint8_t *at, size_t left, uint8_t *to)
+{
+    uint8_t padded[BLOCK_BYTES + 1] = {0};
+    if (left < sizeof(padded))
+        at = memcpy(padded, at, left);
+
+    block bytes, next;
+    memcpy(&bytes, at, sizeof(bytes));
+    memcpy(&next, at + 1, sizeof(next));
+    block folded = bytes | ((block)(bytes - 'A' <= 'Z' - 'A') & 0x20);
+    memcpy(to, &folded, sizeof(folded));
+
+    block is_cyrillic = (block)(((bytes == 0xd0) & (next >= 0xb0)) | ((bytes == 0xd1) & (next < 0xa0)));
+    block is_asian = (block)((bytes - 0xe4 <= 0xe9 - 0xe4) | (bytes - 0xeb <= 0xec - 0xeb));
+    block is_other = (block)(bytes >= 0xc0) & ~(is_cyrillic | is_asian);
+    uint64_t halves[2];
+    memcpy(halves, &is_other, sizeof(halves));
+    if (halves[0] != 0)
+        return (size_t)__builtin_ctzll(halves[0]) / 8;
+    return halves[1] != 0 ? 8 + (size_t)__builtin_ctzll(halves[1]) / 8 : MIN(left, BLOCK_BYTES);
 }
 
 static bool is_continuation(uint8_t byte)
@@ -79,37 +94,42 @@ static bool is_continuation(uint8_t byte)
     return (byte & 0xc0) == 0x80;
 }
 
-/* Appends the characters from `at` on that the table has. Returns the first other one, or `end`. */
-static const uint8_t *append_by_table(struct buf *out, const uint8_t *at, const uint8_t *end)
+/* Returns the entry of the table for the character at `at`, which is not ASCII, and sets *ret_len to its length. */
+static struct folded look_up(const uint8_t *at, const uint8_t *end, size_t *ret_len)
 {
-    buf_reserve(out, 3 * (size_t)(end - at) / 2 + sizeof(*table)); /* two bytes can become three */
-    uint8_t *to = out->data + out->len;
-    while (at < end) {
-        uint32_t code = at[0], len = 1;
-        if (code < 0x80) {
-            if (end - at >= 8 && fold_ascii(at, to)) {
-                at += 8;
-                to += 8;
-                continue;
-            }
-        } else if (code >= 0xc2 && code < 0xe0 && end - at >= 2 && is_continuation(at[1])) {
-            code = (code & 0x1f) << 6 | (at[1] & 0x3f);
-            len = 2;
-        } else if ((code & 0xf0) == 0xe0 && end - at >= 3 && is_continuation(at[1]) && is_continuation(at[2])) {
-            code = (code & 0x0f) << 12 | (uint32_t)(at[1] & 0x3f) << 6 | (at[2] & 0x3f);
-            len = 3;
-            if (code < 0x800)
-                break;
-        } else {
-            break;
-        }
+    uint32_t code = 0;
+    *ret_len = at[0] < 0xe0 ? 2 : 3;
+    if (at[0] < 0xc2 || at[0] >= 0xf0 || (size_t)(end - at) < *ret_len || !is_continuation(at[1]))
+        return (struct folded){0};
+    if (*ret_len == 2)
+        return table[(at[0] & 0x1f) << 6 | (at[1] & 0x3f)];
+    if (is_continuation(at[2]))
+        code = (uint32_t)((at[0] & 0x0f) << 12 | (at[1] & 0x3f) << 6 | (at[2] & 0x3f));
+    return code < 0x800 ? (struct folded){0} : table[code];
+}
 
-        struct folded folded = table[code];
-        if (folded.len == 0)
-            break;
-        memcpy(to, &folded, sizeof(folded));
-        to += folded.len;
+/* Appends the characters from `at` on that stand alone. Returns the first other one, or `end`. */
+static const uint8_t *append_alone(struct buf *out, const uint8_t *at, const uint8_t *end)
+{
+    buf_reserve(out, 3 * (size_t)(end - at) / 2 + BLOCK_BYTES); /* two bytes can become three */
+    uint8_t *to = out->data + out->len;
+    for (bool is_alone = true; is_alone && at < end;) {
+        size_t len = fold_block(at, (size_t)(end - at), to);
         at += len;
+        to += len;
+        if (len == BLOCK_BYTES)
+            continue;
+
+        /* Use the table up to the end of the word, or up to the next Chinese character. */
+        while (at < end && *at >= 0xc0 && (*at < 0xe4 || *at > 0xe9)) {
+            struct folded folded = look_up(at, end, &len);
+            is_alone = folded.len > 0;
+            if (!is_alone)
+                break;
+            memcpy(to, &folded, sizeof(folded));
+            to += folded.len;
+            at += len;
+        }
     }
     out->len = (size_t)(to - out->data);
     return at;
@@ -148,7 +168,8 @@ void fold_append(struct buf *out, struct bytes text)
 
     const uint8_t *end = text.data + text.len;
     for (const uint8_t *start = text.data; start < end;) {
-        const uint8_t *at = append_by_table(out, start, end);
+        size_t start_len = out->len;
+        const uint8_t *at = append_alone(out, start, end);
         if (at == end)
             return;
 
@@ -156,9 +177,9 @@ void fold_append(struct buf *out, struct bytes text)
         uint32_t code;
         (void)utf8_decode(bytes_of(at, (size_t)(end - at)), &code);
         if (at > start && joins_previous(code)) {
-            while (is_continuation(*--at))
+            while (is_continuation(*--at) && at > start)
                 continue;
-            while (is_continuation(out->data[--out->len]))
+            while (is_continuation(out->data[--out->len]) && out->len > start_len)
                 continue;
         }
         start = append_cluster(out, at, end);

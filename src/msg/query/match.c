@@ -110,6 +110,30 @@ static void fold_json_strings(struct matcher *matcher, struct bytes json)
     }
 }
 
+/* memmem needs long to prepare, so it gets only texts in which two bytes of the word are found at the right distance.
+ * The first byte would say little, because it is the same for a whole script. */
+static bool has_word(struct buf *text, struct bytes word)
+{
+    typedef uint8_t block __attribute__((vector_size(16)));
+    if (text->len < word.len)
+        return false;
+
+    buf_reserve(text, sizeof(block));
+    memset(text->data + text->len, BETWEEN_STRINGS, sizeof(block));
+    size_t early = word.len > 2 ? 1 : 0, last = word.len - 1;
+    for (size_t at = 0; at + last < text->len; at += sizeof(block)) {
+        block one, other;
+        uint64_t halves[2];
+        memcpy(&one, text->data + at + early, sizeof(one));
+        memcpy(&other, text->data + at + last, sizeof(other));
+        one = (block)((one == word.data[early]) & (other == word.data[last]));
+        memcpy(halves, &one, sizeof(halves));
+        if ((halves[0] | halves[1]) != 0)
+            return memmem(text->data + at, text->len - at, word.data, word.len) != NULL;
+    }
+    return false;
+}
+
 bool matcher_matches(struct matcher *matcher, const struct message_body *body)
 {
     if (matcher->from_uid.len > 0 && !bytes_is_equal(body->from_uid, matcher->from_uid))
@@ -120,13 +144,10 @@ bool matcher_matches(struct matcher *matcher, const struct message_body *body)
         fold_json_strings(matcher, body->payload);
     else if (body->payload_encoding == PAYLOAD_UTF8 && matcher->member.len == 0)
         fold_append(&matcher->text, body->payload);
-    if (matcher->text.len == 0)
-        return false;
 
     size_t start = 0;
     for (uint32_t i = 0; i < matcher->words_count; start = matcher->word_ends[i++])
-        if (memmem(matcher->text.data, matcher->text.len, matcher->words.data + start, matcher->word_ends[i] - start) ==
-            NULL)
+        if (!has_word(&matcher->text, bytes_of(matcher->words.data + start, matcher->word_ends[i] - start)))
             return false;
     return true;
 }

@@ -6,7 +6,10 @@
 
 enum {
     PLACES_PER_ANSWER = 256, /* channels with a prefix that one query examines */
-    CHUNK_GROWTH = 4,
+    /* The last messages of this many channels of a slot may enter the block cache, as they do for a list of channels.
+     * The next search, a keystroke later, needs them again. */
+    CACHED_ENDS_MAX = 16,
+    CHUNK_GROWTH = 8,
     CHUNK_USUAL_BYTES = 1024 * 1024 /* a chunk is planned to be no larger */
 };
 
@@ -37,12 +40,17 @@ static enum err lower_to_start(struct view *view, const struct msg_place *start,
     return err == OK ? lower_to_message(view, place, why) : err;
 }
 
-/* Adds the place of the view's channel to the answer, whose array `items` has room, if there is something to search. */
-static enum err add_place(struct view *view, const struct msg_places_query *query, struct arena *arena,
-                          struct msg_place *items, struct msg_places *ret, struct why *why)
+/* Adds the place of a channel to the answer, whose array `items` has room, if there is something to search. `row` is
+ * NULL if the caller has not read it. */
+static enum err add_place(struct view *view, const struct msg_places_query *query, struct channel channel,
+                          const struct row_channel *row, struct arena *arena, struct msg_place *items,
+                          struct msg_places *ret, struct why *why)
 {
-    ret->channels_count++;
-    enum err err = view_load_bounds(view, why);
+    store_spare_cache(ret->channels_count++ >= CACHED_ENDS_MAX || query->after.id.len > 0);
+    enum err err = row == NULL ? view_move_to_channel(view, channel, why) : view_move_with_row(view, channel, row, why);
+    if (err == OK)
+        err = view_load_bounds(view, why);
+    store_spare_cache(true);
     if (err != OK || view->first_seq == 0 || view->last_timestamp_ms < query->since_ms)
         return err;
 
@@ -66,9 +74,7 @@ static enum err list_by_prefix(struct view *view, const struct msg_places_query 
     ret->items = items;
     while (err == OK && ret->next.id.len == 0 && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
-        err = view_move_with_row(view, channel, store_iter_channel_row(iter), why);
-        if (err == OK)
-            err = add_place(view, query, arena, items, ret, why);
+        err = add_place(view, query, channel, store_iter_channel_row(iter), arena, items, ret, why);
         if (ret->channels_count == PLACES_PER_ANSWER)
             ret->next = (struct channel){channel.type, arena_copy(arena, channel.id)};
     }
@@ -85,11 +91,8 @@ static enum err list_given(struct view *view, const struct msg_places_query *que
     struct msg_place *items = arena_alloc(arena, query->channels_count * sizeof(*items));
     enum err err = OK;
     ret->items = items;
-    for (uint32_t i = 0; err == OK && i < query->channels_count; i++) {
-        err = view_move_to_channel(view, query->channels[i], why);
-        if (err == OK)
-            err = add_place(view, query, arena, items, ret, why);
-    }
+    for (uint32_t i = 0; err == OK && i < query->channels_count; i++)
+        err = add_place(view, query, query->channels[i], /* row */ NULL, arena, items, ret, why);
     return err;
 }
 
@@ -102,7 +105,6 @@ enum err msg_find_places(struct msg *msg, const struct msg_query *query, struct 
         return err;
 
     struct msg_places found = {0};
-    store_spare_cache(true);
     err = (query->places.channels_count > 0 ? list_given : list_by_prefix)(&view, &query->places, arena, &found, why);
     store_spare_cache(false);
     view_close(&view);
@@ -193,13 +195,11 @@ static enum err take_matches(struct searcher *searcher, uint32_t place_index, st
     return OK;
 }
 
-/* Searches the next chunk of a channel, and moves *place past it. */
+/* Searches the next chunk of the view's channel, and moves *place past it. */
 static enum err search_chunk(struct searcher *searcher, uint32_t place_index, struct msg_place *place, struct why *why)
 {
     struct view *view = &searcher->view;
-    enum err err = view_move_to_channel(view, place->channel, why);
-    if (err == OK)
-        err = view_load_cutoffs(view, why);
+    enum err err = view_load_cutoffs(view, why);
 
     /* Since the last query, the channel may have lost messages or been forgotten, and a replica that was further ahead
      * may have answered that query. */
@@ -207,7 +207,7 @@ static enum err search_chunk(struct searcher *searcher, uint32_t place_index, st
     if (err == OK && (!view->exists || place->time_ms < oldest_wanted_ms))
         place->seq = 0;
     bool may_be_deleted = place->seq <= view->row.last_seq && view->row.deleted_count > 0;
-    if (err == OK && (may_be_deleted || !view->has_bounds || place->seq > view->last_seq))
+    if (err == OK && (may_be_deleted || (view->has_bounds && place->seq > view->last_seq)))
         err = lower_to_message(view, place, why);
     if (err != OK || place->seq == 0)
         return err;
@@ -224,6 +224,9 @@ static enum err search_chunk(struct searcher *searcher, uint32_t place_index, st
         count = MAX(chunk.count / 2, 1);
         searcher->scanned_bytes += chunk.bytes;
     } while (err == OK && chunk.is_too_large);
+    if (err == ERR_CORRUPT && !view->has_bounds && view_load_bounds(view, /* why */ NULL) == OK &&
+        place->seq > view->last_seq)
+        return search_chunk(searcher, place_index, place, why); /* no damage: this replica lacks the newest ones yet */
     if (err != OK)
         return err;
 
@@ -246,7 +249,9 @@ static enum err search_channels(struct searcher *searcher, struct msg_search *re
     do {
         struct msg_place *place = &places[count];
         *place = query->places[count];
-        enum err err = search_chunk(searcher, count++, place, why);
+        enum err err = view_move_to_channel(&searcher->view, place->channel, why);
+        if (err == OK)
+            err = search_chunk(searcher, count++, place, why);
         if (err != OK)
             return err;
         if (place->seq != 0 && (first_left == NULL || msg_place_compare(place, first_left) < 0))
