@@ -218,3 +218,22 @@ def recent(user: str, cursor: str | None) -> tuple[list[dict], str | None]:
         if "first_message" in one
     ]
     return entries, page["next_cursor"]
+
+
+def search(user: str, text: str) -> list[dict]:
+    """Returns sidebar entries for the conversations in which one message has all words of a text, the latest first."""
+    prefix = f"2/{user}/"
+    times: dict[str, int] = {}  # of the latest hit, by channel
+    for hit in lethe.search(text.split(), prefix=prefix, payload_member="text"):
+        payload = payload_of(hit)
+        if is_turn(payload) or payload.get("role") == "title":
+            times.setdefault(hit["channel"], hit["timestamp"])
+        if len(times) == SIDEBAR_PAGE:
+            break
+
+    entries = []
+    for channel, time in times.items():
+        conversation = Conversation(user, channel.removeprefix(prefix))
+        for first in lethe.history(channel, after_seq=0, limit=1):  # none if it has just been deleted
+            entries.append({"id": conversation.name, "title": conversation.title(first), "time": time})
+    return entries

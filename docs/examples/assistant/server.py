@@ -62,6 +62,13 @@ def get_titles(request: Request, user: str) -> Reply:
     return json_reply(entries, headers={"Next-Cursor": cursor} if cursor else {})
 
 
+def post_search(request: Request, user: str) -> Reply:
+    try:
+        return json_reply([] if accounts.is_closed(user) else conversations.search(user, request.text()))
+    except Invalid:
+        raise Refused(400, "Search for fewer or shorter words.") from None
+
+
 def get_events(request: Request, user: str) -> Reply:
     found = events.follow(conversation_of(request, user))
     return stream_reply(
@@ -128,6 +135,7 @@ def post_logout(request: Request, user: str) -> Reply:
 
 ROUTES: dict[str, Callable[[Request, str], Reply]] = {
     "GET titles": get_titles,  # ?cursor=
+    "POST search": post_search,  # with the words as the body, because proxies log URLs
     "GET events": get_events,  # /NAME
     "POST ask": post_ask,  # /NAME?key=&parent=, with the question as the body
     "POST regenerate": post_regenerate,  # /NAME?key=&question=

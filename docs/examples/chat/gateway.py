@@ -9,6 +9,8 @@ keep that safe:
 3. No request is passed on. The gateway builds a new one from the members that it knows, and refuses other options.
 """
 import hashlib
+import heapq
+import itertools
 import logging
 import re
 
@@ -22,6 +24,8 @@ from lethe.files import channel_of_object
 EMOJIS = ["👍", "❤️", "😄", "🎉", "👀"]
 MAX_TEXT = 4000
 MAX_NEWEST = 1000
+MAX_HITS = 30
+SEARCHED_AT_ONCE = 1024  # channels
 CHANNEL = r"/v1/channels/([0-9]+/[a-z0-9.-]+)"
 PAGE_PARAMETERS = ("after_seq", "before_seq", "since", "seqs", "order", "limit", "cursor")
 
@@ -136,6 +140,7 @@ class Gateway:
             ("PUT", "/api/rooms/([a-z0-9-]+)/read", self.mark_read),
             ("PUT", "/api/objects/(.+)", self.upload),
             ("GET", "/api/rooms/([a-z0-9-]+)/files/([0-9]{1,15})", self.download),
+            ("POST", "/api/search", self.search),
             ("POST", "/v1/channels:sync", self.sync),
             ("GET", CHANNEL + "/messages", self.read_page),
             ("POST", CHANNEL + "/messages", self.send),
@@ -261,6 +266,20 @@ class Gateway:
             if "detail" in change:
                 change["detail"] = "The room cannot be read now."
         return reply
+
+    def search(self, request):
+        """Returns the newest hits in the user's rooms and their threads. The browser cannot choose the channels."""
+        words = text_in(only(request.json(), "text"), "text", 200).split()
+        rooms = [f"{MESSAGES}/{room}" for room in request.rooms]
+        places = [{"channels": rooms[at : at + SEARCHED_AT_ONCE]} for at in range(0, len(rooms), SEARCHED_AT_ONCE)]
+        places += [{"prefix": f"{THREAD}/{room}."} for room in request.rooms]
+        streams = [self.lethe.search(words, payload_member="text", limit=MAX_HITS, **place) for place in places]
+        hits = list(itertools.islice(heapq.merge(*streams, key=lambda hit: -hit["timestamp"]), MAX_HITS))
+
+        self.identify(request)  # a search can take seconds
+        shown = ("channel", "message_seq", "from_uid", "timestamp", "payload", "payload_encoding")
+        allowed = [hit for hit in hits if (parts := parts_of(hit["channel"])) and parts.room in request.rooms]
+        return {"messages": [{name: hit[name] for name in shown} for hit in allowed]}
 
     def read_page(self, request, channel):
         room_of(request, channel)

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The programs in docs/examples keep copies while they and the nodes are killed, and across a restore that loses
-messages. Each time, the search index then equals an export, the cache has no deleted message, and no file of either
-has the bytes of one. A restore withdraws what the index has confirmed. No payload, channel or clock stops a program."""
+"""The example cache and a consumer of the feed (the "index") keep copies while they and the nodes are killed, and
+across a restore that loses messages. Each time, the index then equals an export, the cache has no deleted message, and
+no file of either has the bytes of one. A restore withdraws what the index has confirmed. No payload, channel or clock
+stops a program."""
 import contextlib
 import glob
 import json
@@ -14,7 +15,7 @@ from tests.lib.programs import CLIENT_PYTHON, LETHECTL, background
 from tests.lib.programs import run as run_program
 from tests.lib.rescue import back_up, back_up_since, restore
 
-TITLE = "the example index and cache equal an export after kills and a restore"
+TITLE = "a consumer and the example cache equal an export after kills and a restore"
 CI_SECONDS = 2
 SECONDS = 20
 ROOMS = [f"room-{number}" for number in range(6)]
@@ -58,10 +59,15 @@ class Copies:
         return ",".join(f"http://{node.address}" for node in self.nodes)
 
     def words(self, name, *words):
-        return [CLIENT_PYTHON, os.path.join(ROOT, "docs", "examples", name), *words]
+        folder = "tests/lib/tools" if name == "feed_copy.py" else "docs/examples"
+        return [CLIENT_PYTHON, os.path.join(ROOT, folder, name), *words]
+
+    def indexed(self, channel):
+        with contextlib.closing(sqlite3.connect(self.index)) as db:
+            return "".join(text for (text,) in db.execute("SELECT text FROM messages WHERE channel = ?", (channel,)))
 
     def send(self, room, count=8):
-        """Each text is one word, so FTS5 stores it too. Returns the seqs."""
+        """Returns the seqs."""
         texts = ["%040x" % self.context.random.getrandbits(160) for _ in range(count)]
         self.sent += texts
         body = {"messages": [{"payload": text, "client_msg_no": text[:8]} for text in texts]}
@@ -85,7 +91,7 @@ class Copies:
         return gone["delete_id"]
 
     def compare(self):
-        run_program(self.words("search_index.py", self.index, "update"), 120, LETHE_SERVER=self.servers())
+        run_program(self.words("feed_copy.py", self.index, "update"), 120, LETHE_SERVER=self.servers())
         retry(
             lambda: run_program(
                 self.words("offline_cache.py", self.cache, "sync", *(f"2/{room}" for room in ROOMS)),
@@ -113,7 +119,6 @@ class Copies:
                 if "payload" in one
             }
         with contextlib.closing(sqlite3.connect(self.index)) as db:
-            db.execute("INSERT INTO words (words, rank) VALUES ('integrity-check', 1)")
             equal(
                 set(db.execute("SELECT substr(channel, 3), seq, text FROM messages")) ^ stored,
                 set(),
@@ -131,7 +136,6 @@ class Copies:
         for name in glob.glob(self.index + "*") + glob.glob(self.cache + "*"):
             with open(name, "rb") as file:
                 data = file.read()
-            # FTS5 leaves out the first letters that a word shares with the one before it.
             equal([text for text in gone if text[8:].encode() in data], [], f"deleted texts in {name}")
 
 
@@ -141,7 +145,7 @@ def state_of(node, delete_id, query=""):
 
 def with_kills(context, cluster, copies):
     for _ in range(max(1, int(context.seconds) // 2)):
-        words = copies.words("search_index.py", copies.index, "follow")
+        words = copies.words("feed_copy.py", copies.index, "follow")
         with background(words, LETHE_SERVER=copies.servers()) as follower:
             gone = copies.change()
             retry(
@@ -162,7 +166,7 @@ def with_kills(context, cluster, copies):
 
 
 def with_odd_payloads(node, copies):
-    """Both programs store and show them, also on a terminal that has only ASCII. Then they drop them."""
+    """Both programs store them, and the cache shows them on a terminal that has only ASCII. Then they drop them."""
 
     def post(payload):
         return node.get(
@@ -183,8 +187,8 @@ def with_odd_payloads(node, copies):
         retry(lambda one=payload: post(one) == 201, 90, f"{payload[:40]} is stored")
     for payload in REFUSED_PAYLOADS:  # Python could not store these
         retry(lambda one=payload: post(one) in (400, 413), 90, f"{payload[:40]} is refused")
-    example("search_index.py", copies.index, "update")
-    expect(r"\U0001f600" in example("search_index.py", copies.index, "search", "odd"), "the index finds the last one")
+    example("feed_copy.py", copies.index, "update")
+    expect("\U0001f600" in copies.indexed("2/odd"), "the index has the last one")
     expect(r"\U0001f600" in example("offline_cache.py", copies.cache, "sync", "2/odd"), "the cache shows the last one")
     expect(r"\xff" in example("offline_cache.py", copies.cache, "read", "2/odd"), "the cache shows bytes")
 
@@ -196,7 +200,7 @@ def with_odd_payloads(node, copies):
 
 
 def with_a_ttl(node, copies):
-    """Both programs hide a message by their clock, and show it again when the clock is corrected."""
+    """The cache hides a message by its clock, and shows it again when the clock is corrected."""
 
     def example(*words, ahead=0):
         python, *arguments = copies.words(*words)
@@ -204,25 +208,23 @@ def with_a_ttl(node, copies):
         return retry(lambda: run_program(command, 120, LETHE_SERVER=copies.servers()), 60, words[0])[1]
 
     insist(node, "POST", "/v1/channels/2/brief/messages", {"payload": "fleeting", "ttl": "1h", "client_msg_no": "1"})
-    example("search_index.py", copies.index, "update", ahead=7200)
-    for words in (
-        ("search_index.py", copies.index, "search", "fleeting"),
-        ("offline_cache.py", copies.cache, "read", "2/brief"),
-    ):
-        equal(example(*words, ahead=7200), "")
-        expect("fleeting" in example(*words), f"{words[0]} has the message")
+    example("feed_copy.py", copies.index, "update", ahead=7200)
+    equal(copies.indexed("2/brief"), "fleeting")
+    words = "offline_cache.py", copies.cache, "read", "2/brief"
+    equal(example(*words, ahead=7200), "")
+    expect("fleeting" in example(*words), "the cache has the message")
 
     # Only the server can remove this one. The next comparison finds it if it stays.
     copies.sent.append("%040x" % copies.context.random.getrandbits(160))
     body = {"payload": copies.sent[-1], "ttl": "1s", "client_msg_no": "2"}
     insist(node, "POST", "/v1/channels/2/brief/messages", body)
-    example("search_index.py", copies.index, "update")
+    example("feed_copy.py", copies.index, "update")
     example("offline_cache.py", copies.cache, "sync")
     retry(lambda: insist(node, "GET", "/v1/channels/2/brief/deletes?include_automatic=true")["deletes"], 60, "expiry")
 
 
 def with_an_own_authority(context):
-    """Both programs trust the certificate in LETHE_CACERT, as lethectl does."""
+    """The cache trusts the certificate in LETHE_CACERT, as lethectl does."""
     certs = os.path.join(context.directory, "certs")
     run_program([os.path.join(ROOT, "scripts", "make-certs"), certs, "api", "1"])
     flags = ["--http-tls-certificate", f"{certs}/node-1.crt", "--http-tls-key", f"{certs}/node-1.key"]
@@ -234,8 +236,6 @@ def with_an_own_authority(context):
             words = Copies(context, []).words(name, f"{certs}/{name}.db", *words)
             return run_program(words, 120, **environment)[1]
 
-        example("search_index.py", "update")
-        expect("private" in example("search_index.py", "search", "private"), "the index has the message")
         expect("private" in example("offline_cache.py", "sync", "2/tls"), "the cache has the message")
 
 

@@ -345,6 +345,21 @@ def import_chatgpt(site, owner, conversations):
     site.import_lines(lines)
 
 
+def test_a_search_finds_only_what_the_user_has(site):
+    user, other = User(site), User(site)
+    user.talk()
+    user.ask("POST", "/rename/talk", "Ужин")
+
+    def found(text, who=user):
+        return [(one["id"], one["title"]) for one in who.ask("POST", "/search", text).json]
+
+    equal([found(text) for text in ("ONE", " уж ин ")], [[("talk", "Ужин")]] * 2)
+    equal([found("assistant"), found("one", other)], [[], []])
+    user.ask("POST", "/search", "a " * 17, expect=400)
+    user.ask("POST", "/delete/talk")
+    equal(found("one"), [])
+
+
 def test_imported_conversations(site):
     user = User(site)
     messages = [
@@ -791,6 +806,13 @@ def test_in_a_browser(site):
         browser.shot("assistant")
         kept = "return [document.title, ...[...document.querySelectorAll('[name=text]')].map((field) => field.value)]"
         equal(browser.run(kept), ["Assistant", "", ""], "texts that no delete reaches")
+
+        browser.type("#search", "FREEZE")
+        counts("#titles a", 1)
+        shows(browser, "#titles a", "Dinner with lentils")
+        browser.type("#search", "r")
+        shows(browser, "#no-hits", "Nothing")
+        browser.type("#search", "\ue003" * 7)  # backspace
 
         counts("#titles a", 20)
         click("#more")

@@ -202,6 +202,22 @@ def test_another_room_is_closed(_operator, ann, eve):
     equal(ann.texts(private), [secret, secret])
 
 
+def test_a_search_covers_the_rooms_and_threads_of_its_user(_operator, ann, eve):
+    shared, private = ann.create_room(eve), ann.create_room()
+    for room in (shared, private):
+        ann.reply(room, ann.send(room, "The Plan"), "a better plan")
+
+    def found(user, text):
+        return sorted(hit["channel"] for hit in user.ask("POST", "/api/search", {"text": text}).json["messages"])
+
+    equal(found(eve, "PLAN"), [f"2/{shared}", f"4/{shared}.1"])
+    equal(found(ann, "plan better"), sorted(f"4/{room}.1" for room in (shared, private)))
+    for body in ({"text": " "}, {"text": "a " * 17}, {"text": "plan", "channels": [f"2/{private}"]}):
+        eve.ask("POST", "/api/search", body, expect=400)
+    ann.ask("PUT", f"/api/rooms/{shared}", {"name": "closed", "members": []})
+    equal(found(eve, "plan"), [])
+
+
 def test_other_routes_of_lethe_do_not_exist(_operator, ann, eve):
     room = ann.create_room(eve)
     ann.send(room, "hello")
@@ -528,6 +544,7 @@ def test_the_page():
         meet_a_legal_hold(browser, port + 1)
         click_while_a_message_arrives(browser, bob)
         join_and_lose_rooms(browser, bob)
+        search(browser, bob)
         enter(browser, bob.rooms["General"])
         for step in (type_during_a_send, keep_drafts, lose_the_reply_to_a_send, lose_an_edited_message, fill_the_disk):
             step(browser, bob, bob.rooms["General"])
@@ -636,6 +653,20 @@ def lacks(browser, text):
         60,
         f"neither the page nor its cache has '{text}'",
     )
+
+
+def search(browser, bob):
+    room = bob.rooms["General"]
+    seq = bob.send(room, "<b>Quokka</b> sighting")
+    browser.type("#search", "quokka")
+    shows(browser, "#hits", "Bob in General", "<b>Quokka</b> sighting")
+    browser.click("#hits a")
+    shows(browser, "#messages .linked", "Quokka")
+    look(browser, "search")
+    bob.ask("POST", f"/v1/channels/2/{room}/deletes", {"seqs": [seq]})
+    lacks(browser, "Quokka")
+    browser.type("#search", "\ue003" * 6)  # backspace
+    soon(browser, "the inbox", "return document.querySelector('#inbox').checkVisibility()")
 
 
 def scroll_through_a_room(browser, bob):

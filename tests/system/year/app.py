@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """An application on the Python client, which tenant.py controls: one JSON line in, one out. app.mjs is its twin.
 
-A line names a method of App or of the client. The copies are those of docs/examples, in SQLite. They and the objects of
-sealed files are kept in the folder that the argument names.
+A line names a method of App or of the client. The copies, in SQLite, and the objects of sealed files are kept in
+the folder that the argument names.
 """
 import concurrent.futures
 import json
@@ -16,8 +16,9 @@ from lethe import Client, LetheError, Stream, messages_of
 from lethe.files import open_file, seal_file, sweep_files
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "..", "..", "..", "docs", "examples"))
+sys.path.append(os.path.join(os.path.dirname(__file__), "..", "..", "lib", "tools"))
+from feed_copy import FeedCopy  # noqa: E402
 from offline_cache import Cache  # noqa: E402
-from search_index import Index  # noqa: E402
 
 FOLDER = sys.argv[1]
 
@@ -76,7 +77,7 @@ class App:
     def __init__(self):
         self.client = self.screen = None
         self.bucket, self.devices = Bucket(), {}
-        self.index = Index(os.path.join(FOLDER, "index"), must_scrub=False)
+        self.index = FeedCopy(os.path.join(FOLDER, "index"))
 
     def connect(self, servers, shown_channel, **options):
         if self.client:

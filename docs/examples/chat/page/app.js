@@ -9,6 +9,9 @@ const NEAR = 80;
 const NOTICE_TIME = 8000;
 /** How long a change waits for the release of a link or button. */
 const PRESS_TIME = 5000;
+/** A search begins after this pause in typing. It is repeated, so that a deleted message leaves the hits. */
+const TYPING_PAUSE = 200;
+const SEARCH_AGAIN_TIME = 5000;
 
 const $ = (id) => document.getElementById(id);
 /** It is set at once, also offline. The gateway learns of it whenever the page loads. */
@@ -32,6 +35,9 @@ let isLoading = false;
 let noticeTimer;
 let pressEnd = 0;
 let renderTimer;
+/** The hits for the text in the search box; null: the inbox is shown. */
+let hits = null;
+let searchTimer;
 
 function showError(error) {
   $("notice").textContent = error.code === "no_reply" ? UNREACHABLE : error.detail ?? error.message;
@@ -76,6 +82,9 @@ function render() {
   $("offline").hidden = !chat.isOffline;
   view.update($("me"), view.profile(chat));
   view.update($("inbox"), view.inbox(chat, room));
+  view.update($("hits"), hits ? view.hitList(chat, hits) : []);
+  $("inbox").hidden = !!hits;
+  $("hits").hidden = !hits;
   if (room) renderRoom(room);
   else $("messages").replaceChildren();
 
@@ -153,6 +162,28 @@ window.onhashchange = handler(async () => {
 $("date").onchange = ({ target }) => {
   if (target.value && target.validity.valid) location.hash = `${chat.room.id}/date/${target.value}`;
 };
+
+// Searching
+
+function searchAfter(pause) {
+  clearTimeout(searchTimer);
+  const timer = setTimeout(async () => {
+    const text = $("search").value.trim();
+    let found = null; // also after a failure, because the old hits may have been deleted
+    try {
+      if (text && !document.hidden) found = await chat.search(text);
+    } catch (error) {
+      if (timer === searchTimer) showError(error);
+    }
+    if (timer !== searchTimer) return; // the user has typed on
+    hits = found;
+    render();
+    if (text) searchAfter(SEARCH_AGAIN_TIME);
+  }, pause);
+  searchTimer = timer;
+}
+
+$("search").oninput = () => searchAfter(TYPING_PAUSE);
 
 // The buttons of a message
 

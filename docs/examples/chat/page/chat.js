@@ -325,6 +325,12 @@ export class Chat {
     return id;
   }
 
+  /** Returns the newest messages with all words of the text. They are not kept up to date, so ask again soon. */
+  async search(text) {
+    const { messages } = await lethe.request("POST", "/api/search", { body: { text }, repeatable: true });
+    return messages.map(withKnownPayload);
+  }
+
   /** Calls with the same `key` store the message once. */
   async send(channel, payload, key) {
     try {

@@ -86,6 +86,19 @@ function fileCard(file) {
 
 const linkTo = (room, kind, value) => `#${room.id}/${kind}/${value}`;
 
+/** Each hit of a search links to its message, or to its thread. */
+export function hitList(chat, hits) {
+  const rows = hits.flatMap((hit) => {
+    const [id, threadSeq] = hit.channel.split("/")[1].split(".");
+    const room = chat.team.rooms.find((one) => one.id === id);
+    if (!room) return [];
+    const href = threadSeq ? linkTo(room, "thread", threadSeq) : linkTo(room, "message", hit.message_seq);
+    const heading = `${chat.nameOf(hit.from_uid)} in ${room.name}, ${dayOf(hit)}`;
+    return element("a", { href }, element("small", {}, heading), element("span", {}, hit.payload.text));
+  });
+  return rows.length > 0 ? rows : [element("p.preview", {}, "Nothing was found.")];
+}
+
 function reactionChips(chat, { newest, more }) {
   const chips = chat.team.emojis.flatMap((emoji) => {
     const users = [...new Set(newest.filter((one) => one.payload.emoji === emoji).map((one) => one.from_uid))];
