@@ -140,23 +140,27 @@ def make_cold(nodes: Nodes, postgresql: Postgresql | None) -> None:
 
 
 def compare(nodes: Nodes, postgresql: Postgresql | None, corpora: list[Corpus], rounds: int) -> None:
-    def other(corpus: Corpus, count: int) -> str:
-        return f"{sql_ms(postgresql, ilike(corpus), count):.0f}" if postgresql else ""
+    def other(corpus: Corpus, count: int) -> float:
+        return sql_ms(postgresql, ilike(corpus), count) if postgresql else 0
+
+    def one_round(corpus: Corpus) -> tuple[float, float, float]:
+        """The two systems take turns, because the speed of the machine varies."""
+        count = 1 if corpus.count > 100_000 else 3  # /proc rounds the time of a process that has ended
+        return lethe_ms(nodes, corpus, ABSENT, count), other(corpus, count), lethe_ms(nodes, corpus, RECENT, 3)
 
     rows = []
-    for corpus in corpora:  # the two systems take turns, because the speed of the machine varies
-        search(nodes, corpus, ABSENT)
-        other(corpus, 1)
-        whole, of_other = lethe_ms(nodes, corpus, ABSENT, rounds), other(corpus, rounds)
-        rows.append([corpus.name, f"{whole:.0f}", of_other, f"{lethe_ms(nodes, corpus, RECENT, 3 * rounds):.1f}"])
+    for corpus in corpora:
+        _warm_up, *results = (one_round(corpus) for _ in range(1 + rounds))
+        rows.append([corpus.name, *(f"{statistics.median(column):.1f}" for column in zip(*results))])
 
     show("warm", rows)
     make_cold(nodes, postgresql)
     for corpus, row in zip(corpora, rows):
-        row += [f"{lethe_ms(nodes, corpus, ABSENT, 1):.0f}", other(corpus, 1)]
+        row += [f"{lethe_ms(nodes, corpus, ABSENT, 1):.0f}", f"{other(corpus, 1):.0f}"]
+        row.append(f"{lethe_ms(nodes, corpus, RECENT, 3):.1f}")
         row.append(f"{peak_resident_mib(nodes.pids()[0]):.0f}")
-    headings = ["CPU ms", "Lethe", "ILIKE", "Lethe, newest 1 %", "Lethe, cold", "ILIKE, cold", "peak MiB since then"]
-    print_table(headings, rows)
+    after_restart = ["Lethe, cold", "ILIKE, cold", "then newest 1 %", "peak MiB so far"]
+    print_table(["CPU ms", "Lethe", "ILIKE", "Lethe, newest 1 %", *after_restart], rows)
 
 
 def beside_sends(nodes: Nodes, corpus: Corpus) -> None:
