@@ -79,33 +79,54 @@ static bool covers(const struct range *ranges, uint32_t count, uint64_t seq)
 void open_apply_delete(struct bytes *list, const struct range *ranges, uint32_t count)
 {
     struct buf items = BUF_INIT;
-    for (uint32_t i = 0; i < open_count(*list); i++) {
-        struct open_message item = open_at(*list, i);
-        if (covers(ranges, count, item.question_seq))
-            item.until_ms = 0;
-        if (!covers(ranges, count, item.seq))
-            put_item(&items, item);
-    }
+    for (uint32_t i = 0; i < open_count(*list); i++)
+        if (!covers(ranges, count, open_at(*list, i).seq))
+            put_item(&items, open_at(*list, i));
     replace_list(list, &items);
+}
+
+uint64_t open_add_answers_to(struct bytes list, struct ranges *seqs)
+{
+    /* A question comes before its answer, so one pass also finds the answers to answers. */
+    uint64_t last_seq = 0;
+    for (uint32_t i = 0; i < open_count(list); i++) {
+        struct open_message item = open_at(list, i);
+        if (ranges_has(seqs, item.question_seq) && !ranges_has(seqs, item.seq)) {
+            ranges_add(seqs, item.seq, item.seq);
+            last_seq = item.seq;
+        }
+    }
+    return last_seq;
+}
+
+static struct ranges set_of(const struct range *ranges, uint32_t count)
+{
+    struct ranges ret = {0};
+    for (uint32_t i = 0; i < count; i++)
+        ranges_add(&ret, ranges[i].start, ranges[i].end);
+    return ret;
+}
+
+uint64_t open_last_answer(struct bytes list, const struct range *ranges, uint32_t count)
+{
+    if (list.len == 0)
+        return 0;
+    struct ranges all = set_of(ranges, count);
+    uint64_t ret = open_add_answers_to(list, &all);
+    ranges_done(&all);
+    return ret;
 }
 
 uint32_t open_add_answers(struct bytes list, struct arena *arena, struct range **ranges, uint32_t *count)
 {
-    struct ranges all = {0};
-    uint32_t added = 0;
     if (list.len == 0 || *count == 0)
         return 0;
 
-    /* A question comes before its answer, so one pass also finds the answers to answers. */
-    for (uint32_t i = 0; i < *count; i++)
-        ranges_add(&all, (*ranges)[i].start, (*ranges)[i].end);
-    for (uint32_t i = 0; i < open_count(list); i++) {
-        struct open_message item = open_at(list, i);
-        if ((item.until_ms == 0 || ranges_has(&all, item.question_seq)) && !ranges_has(&all, item.seq)) {
-            ranges_add(&all, item.seq, item.seq);
-            added++;
-        }
-    }
+    struct ranges all = set_of(*ranges, *count);
+    uint32_t added = 0;
+    (void)open_add_answers_to(list, &all);
+    for (uint32_t i = 0; i < open_count(list); i++)
+        added += ranges_has(&all, open_at(list, i).seq) && !covers(*ranges, *count, open_at(list, i).seq);
 
     if (added > 0) {
         *ranges = (struct range *)arena_copy(arena, bytes_of(all.items, all.count * sizeof(*all.items))).data;

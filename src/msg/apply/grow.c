@@ -187,19 +187,10 @@ static enum err grow_or_refuse(struct msg *msg, struct slot *slot, const struct 
 
 static void lapse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct edit_target *target)
 {
-    struct head *head = target->head;
     struct open_message item;
-    if (!open_find(head->row.open, target->seq, &item) || item.until_ms != entry->command->lapse.until_ms)
-        return;
-    if (target->result.err == OK) {
+    if (target->result.err == OK && open_find(target->head->row.open, target->seq, &item) &&
+        item.until_ms == entry->command->lapse.until_ms)
         abandon(msg, slot, entry, target);
-        return;
-    }
-
-    /* A restore has left the message out, but has kept the list. */
-    head_begin_change(msg, slot, head);
-    open_remove(&head->row.open, target->seq);
-    head_put_row(msg, slot, head, entry->index);
 }
 
 static enum err look_up(struct msg *msg, struct slot *slot, const struct command *command, struct edit_target *ret,

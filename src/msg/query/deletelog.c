@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Answers queries about the delete log. */
 #include "msg/jobs.h"
+#include "msg/open.h"
 #include "msg/query/view.h"
 
 enum { RECORDS_READ_MAX = 2000 }; /* limit on the records that one query reads */
@@ -205,7 +206,7 @@ static enum err add_earlier_parts(struct msg *msg, const struct store_snapshot *
         for (uint32_t i = 0; i < part.ranges_count; i++)
             ranges_add(&ranges, part.ranges[i].start, part.ranges[i].end);
         uint64_t later_index = part.log_index;
-        if (part.origin.previous_index == 0 || ranges.count > DELETE_RANGES_MAX)
+        if (part.origin.previous_index == 0 || ranges.count > DELETE_CHAIN_RANGES_MAX)
             break;
 
         err = get_record(msg, snapshot, record->slot, part.origin.previous_index, arena, &part, why);
@@ -221,7 +222,7 @@ static enum err add_earlier_parts(struct msg *msg, const struct store_snapshot *
         record->already_deleted += part.already_deleted;
     }
 
-    if (err == OK && ranges.count > DELETE_RANGES_MAX)
+    if (err == OK && ranges.count > DELETE_CHAIN_RANGES_MAX)
         err = why_set(why, ERR_CONFLICT, "a delete has more ranges than a request can have");
 
     record->ranges = (const void *)arena_copy(arena, bytes_of(ranges.items, ranges.count * sizeof(*ranges.items))).data;

@@ -2,6 +2,8 @@
 """After a backup, users are erased, blocked and unblocked, and retention limits change. The restored directory has no
 erased payload or name before its node has started, and the node has the blocks and limits of the differential backup.
 It recognizes the retries of deleted messages that the backup lacks, and still knows the channels of the other users."""
+import os
+
 from tests.lib.context import expect, wait_until
 from tests.lib.members import ask
 from tests.lib.request import wait_job
@@ -58,7 +60,34 @@ def forget(node, selector):
     return job["id"]
 
 
+def restore_open_answer(context):
+    """An answer that is open in the backup goes with its erased question, although it was closed before the erasure."""
+    cluster, node = context.single(slot_count=1)
+    cluster.start()
+    messages, text = "/v1/channels/2/talk/messages", "half-of-an-answer"
+    send(node, "talk", "ann")
+    send(node, "talk", "bob")
+    for question, payload in (1, text), (2, "kept"):
+        ask(node, "POST", messages, {"payload": payload, "state": "open", "lease": "1h", "question_seq": question}, 201)
+    full = back_up(context, [node], "open.full")
+    ask(node, "POST", messages + "/3:close", {"state": "stopped"}, 200)
+    erase(node, "ann")
+    later = back_up_since(context, [node], full, "open.diff.later")
+    node.stop()
+
+    restored = restore(context, "open", [full, later], 1)
+    expect(not files_with(restored.data_dir, text), "the answer to an erased question is restored")
+    restored.start().wait_ready()
+    ask(restored, "POST", messages + "/4:append", {"offset": 4, "text": "!"}, 200)
+    _, done = ask(restored, "POST", "/v1/channels/2/talk/deletes", {"seqs": [1, 2]}, 200)
+    expect(done["deleted_count"] == 2, done)
+    restored.stop()
+    for path in full, later:  # a later backup counts for all restores from its folder
+        os.remove(path)
+
+
 def run(context):
+    restore_open_answer(context)
     _, node = context.single(slot_count=1)
     node.start().wait_ready()
     ann, bob, payload, other = (context.random.randbytes(12).hex() for _ in range(4))

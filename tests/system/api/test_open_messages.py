@@ -190,6 +190,26 @@ def test_an_answer_does_not_end_a_delete_of_many_parts(daemon):
     equal((done["deleted_count"], client.get(path_of(room)).json["message_count"]), (1201, 1200))
 
 
+def test_an_erasure_at_its_budget_takes_the_open_answers(daemon):
+    """One command deletes 1,000 ranges, and one request has at most 10,000."""
+    client, by_job, by_seqs = Client(daemon, record=False), (2, "open-job"), (2, "open-seqs")
+    batch = [{"payload": "x", "from_uid": who} for who in ("asker", "other") * 500]
+    for _ in range(2):
+        client.post(path_of(by_job) + "/messages:batch", {"messages": batch}, expect=200)
+    for question in 1, 2001:
+        begin(client, by_job, question_seq=question)
+    equal(erase(client, {"from_uid": "asker", "channel_id": by_job[1], "salt": "0" * 32})["state"], "closed")
+    equal(sum(one["deleted_count"] for one in records(client, by_job) if one.get("erase")), 1002)
+
+    client.fill(by_seqs, 20000)
+    begin(client, by_seqs, question_seq=1)
+    done = client.post(path_of(by_seqs) + "/deletes", {"seqs": list(range(1, 20000, 2)), "erase": True}, expect=200)
+    equal((done.json["deleted_count"], done.json["start_seq"], done.json["end_seq"]), (10001, 1, 19999))
+    path = f"/v1/deletes/{done.json['delete_id']}"
+    equal(client.get(path, expect=200).json["ranges"][-1:], spans([20001, 20001]))
+    wait_until(lambda: client.get(path + "/certificate").status == 200, PATIENCE, "there is a certificate")
+
+
 def test_a_dead_writer_leaves_nothing_unless_a_hold_keeps_it(daemon):
     client, free, held = Client(daemon), (2, "open-dead"), (2, "open-held")
     hold(client, "open", channel_id=held[1])
