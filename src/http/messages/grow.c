@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST .../messages/{seq}:append and :close, for open messages (msg/apply/grow.c).
  *
- * Usually one command does all. The message is read only in two cases. A final payload must be compared with the text.
+ * Usually one command does all. The message is read only in three cases. A final payload must be compared with the text.
+ * A node that has not heard of level 3 needs an open message as proof that all nodes know these commands.
  * And the leader refuses a message that is not open without saying why, so the read finds the reason: the message may
  * be deleted, or closed, perhaps by an earlier attempt of this request. */
 #include "http/messages/grow.h"
@@ -18,6 +19,7 @@
 #include "http/request/reply.h"
 #include "http/request/route.h"
 #include "text/jwrite.h"
+#include "wire/level.h"
 
 enum {
     COMMANDS_MAX = 4, /* of one request; a final payload is tried again if the text has grown since it was read */
@@ -27,7 +29,7 @@ enum {
     BYTES_PER_PAUSE_MS = 256
 };
 
-struct growth {
+struct growing {
     struct command command;
     bool has_offset, has_payload; /* what the client has given */
     uint32_t commands_count;
@@ -40,7 +42,7 @@ static void read_message(struct request *req);
 /* Hands the request back to the send, if it is one. */
 static bool resume_send(struct request *req)
 {
-    const struct growth *growth = req->state;
+    const struct growing *growth = req->state;
     if (growth->after_send == NULL)
         return false;
     req->state = growth->send_state;
@@ -50,7 +52,7 @@ static bool resume_send(struct request *req)
 
 static void reply_grown(struct request *req, uint64_t length, bool is_duplicate)
 {
-    const struct growth *growth = req->state;
+    const struct growing *growth = req->state;
     buf_put_u8(&req->out, '{');
     jwrite_member_u64(&req->out, "message_seq", growth->command.grow.seq);
     jwrite_member_u64(&req->out, "length", length);
@@ -63,7 +65,7 @@ static void reply_grown(struct request *req, uint64_t length, bool is_duplicate)
 
 static void refuse_offset(struct request *req, uint64_t length)
 {
-    const struct growth *growth = req->state;
+    const struct growing *growth = req->state;
     struct why why;
     why_set(&why, ERR_OFFSET_MISMATCH,
             "the text at the offset %" PRIu64 " does not continue the message, which has %" PRIu64 " bytes",
@@ -75,7 +77,7 @@ static void refuse_offset(struct request *req, uint64_t length)
 
 static void on_applied(struct request *req)
 {
-    const struct growth *growth = req->state;
+    const struct growing *growth = req->state;
     struct msg_result *result = req->call.result;
     if (req->call.err == ERR_MESSAGE_CLOSED) {
         read_message(req);
@@ -104,7 +106,7 @@ static void on_applied(struct request *req)
 
 static void send_command(struct request *req)
 {
-    struct growth *growth = req->state;
+    struct growing *growth = req->state;
     struct why why;
     if (++growth->commands_count > COMMANDS_MAX) {
         reply_problem(req, why_set(&why, ERR_BUSY, "the message changes too fast: try again"), &why);
@@ -151,7 +153,7 @@ static bool payload_keeps(struct request *req, const struct command_grow *grow, 
 /* Sends the CLOSE with a final payload for a message that has this text. */
 static void close_with_payload(struct request *req, struct bytes text)
 {
-    struct growth *growth = req->state;
+    struct growing *growth = req->state;
     struct command_grow *grow = &growth->command.grow;
     struct why why = {.err = OK};
     if (growth->has_offset && grow->offset != text.len) {
@@ -174,7 +176,7 @@ static void close_with_payload(struct request *req, struct bytes text)
 }
 
 /* Whether the request is a close whose outcome the message already has. */
-static bool is_repeated_close(const struct growth *growth, const struct message_body *message)
+static bool is_repeated_close(const struct growing *growth, const struct message_body *message)
 {
     const struct command_grow *grow = &growth->command.grow;
     struct bytes payload = message->payload;
@@ -188,7 +190,7 @@ static bool is_repeated_close(const struct growth *growth, const struct message_
 
 static void on_read(struct request *req)
 {
-    const struct growth *growth = req->state;
+    const struct growing *growth = req->state;
     struct why why = {.err = OK};
     struct msg_answer answer;
     if (reply_calls_error(req))
@@ -220,23 +222,23 @@ static void on_read(struct request *req)
 
 static void read_message(struct request *req)
 {
-    const struct growth *growth = req->state;
+    const struct growing *growth = req->state;
     req->queries_count = 0;
     request_ask(req, MSG_QUERY_MESSAGE)->number = growth->command.grow.seq;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, on_read);
 }
 
-static struct growth *new_growth(struct request *req, enum command_kind kind, uint64_t seq)
+static struct growing *new_growth(struct request *req, enum command_kind kind, uint64_t seq)
 {
-    struct growth *growth = arena_zero(&req->arena, sizeof(*growth));
+    struct growing *growth = arena_zero(&req->arena, sizeof(*growth));
     growth->command = (struct command){.kind = (uint8_t)kind, .grow = {.channel = req->channel, .seq = seq}};
     growth->send_state = req->state;
     req->state = growth;
     return growth;
 }
 
-static void set_payload(struct growth *growth, const struct message_body *message)
+static void set_payload(struct growing *growth, const struct message_body *message)
 {
     struct command_grow *grow = &growth->command.grow;
     growth->has_payload = true;
@@ -247,7 +249,7 @@ static void set_payload(struct growth *growth, const struct message_body *messag
 
 void grow_stop_by_send(struct request *req, uint64_t seq, const struct message_body *message, request_handler *next)
 {
-    struct growth *growth = new_growth(req, COMMAND_CLOSE, seq);
+    struct growing *growth = new_growth(req, COMMAND_CLOSE, seq);
     growth->command.grow.state = MESSAGE_STOPPED;
     growth->after_send = next;
     set_payload(growth, message);
@@ -255,7 +257,7 @@ void grow_stop_by_send(struct request *req, uint64_t seq, const struct message_b
 }
 
 /* Reads `offset` and `text`. */
-static enum err read_text(struct request *req, const struct jvalue *body, struct growth *growth, struct why *why)
+static enum err read_text(struct request *req, const struct jvalue *body, struct growing *growth, struct why *why)
 {
     struct command_grow *grow = &growth->command.grow;
     const struct jvalue *text = json_fields_find(body, "text");
@@ -286,7 +288,7 @@ static enum err read_state(struct request *req, const struct jvalue *body, uint8
     return *ret == MESSAGE_ABANDONED ? access_check_channel_role(req, ROLE_DELETE, why) : OK;
 }
 
-static enum err read_final_payload(struct request *req, const struct jvalue *body, struct growth *growth,
+static enum err read_final_payload(struct request *req, const struct jvalue *body, struct growing *growth,
                                    struct why *why)
 {
     struct message_input input;
@@ -306,7 +308,7 @@ static void start(struct request *req, enum command_kind kind)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
-    struct growth *growth = new_growth(req, kind, req->number);
+    struct growing *growth = new_growth(req, kind, req->number);
 
     /* The reply says whether a text equals the stored one, so the role for writing is not enough. */
     enum err err = access_check_channel_role(req, ROLE_READ, &why);
@@ -322,12 +324,10 @@ static void start(struct request *req, enum command_kind kind)
         err = read_text(req, body, growth, &why);
     if (err == OK)
         err = read_final_payload(req, body, growth, &why);
-    if (err == OK)
-        err = message_input_check_level(req, &why);
 
     if (err != OK)
         reply_problem(req, err, &why);
-    else if (growth->has_payload)
+    else if (growth->has_payload || !node_level_is_reached(http_node(req->http), WIRE_LEVEL_3))
         read_message(req);
     else
         send_command(req);

@@ -194,7 +194,7 @@ static enum err parse_ttl(struct request *req, struct message_input *item, struc
     return OK;
 }
 
-enum err message_input_check_level(const struct request *req, struct why *why)
+static enum err check_level(const struct request *req, struct why *why)
 {
     if (node_level_is_reached(http_node(req->http), WIRE_LEVEL_3))
         return OK;
@@ -215,7 +215,7 @@ static enum err read_state(struct request *req, struct message_input *item, cons
     if (err == OK && message->state != MESSAGE_OPEN && (lease != NULL || message->question_seq != 0))
         err = why_set(why, ERR_BAD_PARAMETER, "'lease' and 'question_seq' need \"state\":\"open\"");
     if (err == OK && message->state != MESSAGE_COMPLETE)
-        err = message_input_check_level(req, why);
+        err = check_level(req, why);
     if (err != OK || message->state == MESSAGE_COMPLETE)
         return err;
 

@@ -41,8 +41,6 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
 enum err message_input_read_raw(struct request *req, struct message_input *item);
 /* Like message_input_read_json, but reads only `payload` and `payload_encoding`. */
 enum err message_input_read_payload(struct request *req, const struct jvalue *object, struct message_input *item);
-/* Errors: ERR_CONFLICT if the cluster does not know open messages yet */
-enum err message_input_check_level(const struct request *req, struct why *why);
 
 /* Explains why a channel has refused to store a message. item is the message as the client sent it, and
  * result has the error. Errors about the timestamp or the seq get a text in *ret_why. For any other error *ret_why is

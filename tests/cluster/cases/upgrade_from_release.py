@@ -47,7 +47,17 @@ def finalize(cluster):
     check(in_force(cluster) < level, "the level has risen before the upgrade was finalized")
     search = "POST", "/v1/messages:search", {"channel_prefix": "room-", "words": ["secret"]}
     check("upgrade finalize" in cluster.nodes[0].insist(*search, expect=409).json["detail"], "the refusal of a search")
+    messages = "/v1/channels/3/answers/messages"
+    begin = "POST", messages, {"payload": "", "state": "open", "lease": "1h", "client_msg_no": "answer"}
+    check("upgrade finalize" in cluster.nodes[0].insist(*begin, expect=409).json["detail"], "the refusal of a begin")
+    cluster.nodes[0].insist("POST", messages + "/1:append", {"offset": 0, "text": "x"}, expect=404)
+
+    # Once a message has begun, each node lets it grow, also one that has not yet heard of the new level.
     cluster.nodes[0].insist("POST", FINALIZE, {}, expect=202)
+    wait_until(lambda: cluster.nodes[0].ask(*begin).status in (200, 201), PATIENCE, "a message begins", pause=0.005)
+    for offset, node in enumerate(reversed(cluster.nodes)):
+        node.insist("POST", messages + "/1:append", {"offset": offset, "text": "x"}, expect=200)
+    cluster.nodes[0].insist("POST", messages + "/1:close", {"offset": len(cluster.nodes)}, expect=200)
     wait_until(lambda: in_force(cluster) == level, PATIENCE, "the new level is in force")
     wait_until(lambda: cluster.nodes[0].ask(*search).status == 200, PATIENCE, "the cluster searches")
 
