@@ -34,13 +34,15 @@ CREATE INDEX differences_by_id ON differences (id);
 """
 # The copy of a row is the first message with its id. A saved seq that another message has says nothing about the row.
 PAIRS = """
-SELECT r.id, r.position, r.time, s.seq, m.seq, m.version, r.time = m.time AND r.sender = m.sender, r.content = m.content
+SELECT r.id, r.position, r.time, s.seq, m.seq, m.version, r.time = m.time AND r.sender = m.sender,
+       m.content IS NULL OR r.content = m.content
 FROM rows r LEFT JOIN seqs s ON s.id = r.id AND NOT EXISTS (SELECT 1 FROM messages WHERE seq = s.seq AND id <> r.id)
 LEFT JOIN messages m ON m.seq = (SELECT min(seq) FROM messages WHERE id = r.id) ORDER BY r.position
 """
 EXTRA_MESSAGES = """
 SELECT m.id, m.seq, m.time, m.seq IS s.seq FROM messages m LEFT JOIN seqs s ON s.id = m.id
-WHERE m.id NOT IN (SELECT id FROM rows WHERE id IS NOT NULL) OR m.seq > (SELECT min(seq) FROM messages WHERE id = m.id)
+WHERE m.content IS NOT NULL AND (
+    m.id NOT IN (SELECT id FROM rows WHERE id IS NOT NULL) OR m.seq > (SELECT min(seq) FROM messages WHERE id = m.id))
 """
 
 
@@ -116,16 +118,18 @@ class Survey:
         self._replace("seqs", 2, seqs)
 
     def read_messages(self, messages: Iterable[Message]) -> None:
+        """An open answer has no content yet, and needs no row. An abandoned one counts as deleted."""
         values = (
             (
                 one["message_seq"],
                 one["client_msg_no"],
                 one["timestamp"],
                 hash_of(one["from_uid"]),
-                content_hash(one["payload_encoding"], one["payload"]),
+                None if one.get("state") == "open" else content_hash(one["payload_encoding"], one["payload"]),
                 one["version"],
             )
             for one in messages
+            if one.get("state") != "abandoned"
         )
         self._replace("messages", 6, values)
 

@@ -165,7 +165,7 @@ func newTransport(timeout time.Duration, config *tls.Config) *http.Transport {
 // Close ends the streams that wait for changes, and closes the idle connections. Other requests that are on their way
 // get their replies. All later ones fail with [ErrClosed]. It always returns nil.
 //
-// It also stops each [Client.StreamAnswer], and waits up to five seconds until their pieces are deleted.
+// It also stops each [Client.StreamAnswer], and waits up to five seconds until their answers are deleted.
 func (c *Client) Close() error {
 	c.end(ErrClosed)
 	c.writers.Lock()

@@ -14,6 +14,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"iter"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -337,11 +338,11 @@ func TestAMessageKeepsItsPayloadAsJSON(t *testing.T) {
 func TestACharacterInSeveralPieces(t *testing.T) {
 	const given = "\u00e9\U0001f600\xff!\xf0\x9f"
 	var text answerText
-	isWhole, err := text.collect(func(yield func(string, error) bool) {
+	err := text.collect(t.Context(), func(yield func(string, error) bool) {
 		for i := 0; i < len(given) && yield(given[i:i+1], nil); i++ {
 		}
-	}, nil)
-	if !isWhole || text.String() != "\u00e9\U0001f600\ufffd!\ufffd" {
+	})
+	if err != nil || text.String() != "\u00e9\U0001f600\ufffd!\ufffd" {
 		t.Errorf("got %q, %v", text.String(), err)
 	}
 }
@@ -358,14 +359,10 @@ func (p slowParent) AfterFunc(f func()) func() bool {
 // A source may end without an error when its context ends. Its half of an answer must not be stored.
 func TestAnAnswerWhoseContextEnds(t *testing.T) {
 	c, channel := atNode(t)
-	question, err := c.Send(t.Context(), channel, "ann", Text("why?"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	answer := Answer{Channel: channel, QuestionSeq: question.Seq, FromUID: "bot"}
-	_, err = c.StreamAnswer(slowParent{ctx}, answer, func(yield func(string, error) bool) {
+	answer := askQuestion(t, c, channel)
+	_, err := c.StreamAnswer(slowParent{ctx}, answer, func(yield func(string, error) bool) {
 		yield("half", nil)
 		for event, err := range c.FollowAnswer(answer, nil).All(ctx) {
 			if err != nil || event.Text == "half" {
@@ -470,25 +467,61 @@ func TestEndedCallsDoNotLeaveANodeThatWorks(t *testing.T) {
 	})
 }
 
-// Pieces that stay would keep the next process from writing the answer, until they expire.
-func TestCloseRemovesThePiecesOfAnAnswer(t *testing.T) {
+// An open answer that stays would keep the next process from writing it, until its lease lapses.
+func TestCloseRemovesAnOpenAnswer(t *testing.T) {
 	c, channel := atNode(t)
 	other, _ := atNode(t)
-	question, err := c.Send(t.Context(), channel, "ann", Text("why?"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	answer := Answer{Channel: channel, QuestionSeq: question.Seq, FromUID: "bot"}
+	answer := askQuestion(t, c, channel)
+	left := make(chan []Message, 1)
 	source := func(yield func(string, error) bool) {
 		yield("half", nil)
 		c.Close()
-		if left, err := other.History(channel, nil).Collect(t.Context()); len(left) != 1 {
-			t.Errorf("got %v, %v", left, err)
-		}
+		messages, _ := other.History(channel, nil).Collect(t.Context())
+		left <- messages
 	}
 	for range 2 { // the second call begins after Close
 		wantError(t, errorOf(c.StreamAnswer(t.Context(), answer, source, nil)), ErrUnavailable, ErrClosed)
 	}
+	if messages := <-left; len(messages) != 1 {
+		t.Errorf("got %v", messages)
+	}
+}
+
+func askQuestion(t *testing.T, c *Client, channel string) Answer {
+	question, err := c.Send(t.Context(), channel, "ann", Text("why?"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Answer{Channel: channel, QuestionSeq: question.Seq, FromUID: "bot"}
+}
+
+func TestAStopEndsTheContextOfASilentSource(t *testing.T) {
+	c, channel := atNode(t)
+	answer, seqs := askQuestion(t, c, channel), make(chan int64)
+	source := func(ctx context.Context, begun Sent) iter.Seq2[string, error] {
+		return func(func(string, error) bool) {
+			if m, err := c.StopAnswer(t.Context(), answer); m.State != StateStopped {
+				t.Errorf("got %v, %v", m, err)
+			}
+			<-ctx.Done()
+			seqs <- begun.Seq
+		}
+	}
+	sent, err := c.StreamAnswerFrom(t.Context(), answer, source, nil)
+	if seq := <-seqs; err != nil || !sent.Duplicate || sent.Seq != seq {
+		t.Errorf("got %v, %v; want the seq %d", sent, err, seq)
+	}
+}
+
+func TestThePanicOfASourceReachesTheCaller(t *testing.T) {
+	c, channel := atNode(t)
+	defer func() {
+		cause := recover()
+		if left, err := c.History(channel, nil).Collect(t.Context()); cause != "model" || len(left) != 1 {
+			t.Errorf("got %v, %v, %v", cause, left, err)
+		}
+	}()
+	c.StreamAnswer(t.Context(), askQuestion(t, c, channel), func(func(string, error) bool) { panic("model") }, nil)
 }
 
 func TestTheLastEventHasTheWholeText(t *testing.T) {

@@ -131,59 +131,40 @@ func (c *Client) delete(ctx context.Context, channel string, s selection, option
 	if o.Clamp && s.Ranges == nil {
 		return Deleted{}, invalid("Clamp is only for DeleteRanges")
 	}
-	var last *attempts
-	run := func(s selection, isDry bool) (Deleted, error) {
-		body := struct {
+	bodyOf := func(s selection, isDry bool) any {
+		return &struct {
 			selection
 			EditOptions
 			DryRun bool `json:"dry_run,omitzero"`
 		}{s, EditOptions{o.Erase, o.Reason, o.Operator}, isDry}
-		var e *effect
-		if !isDry {
-			e = &effect{isHarmlessLate: true} // it names seqs, which are never used again
-		}
-		r := &request{method: http.MethodPost, path: path, header: header, body: &body}
-		last = c.newAttempts(e)
-		return last.fetch(ctx, r, timeDecoding, func(d *Deleted, _ http.Header) (Deleted, bool) {
-			return *d, d.Ranges != nil
-		})
+	}
+	run := func(e *effect, body, retryBody any) (Deleted, error) {
+		r := &request{method: http.MethodPost, path: path, header: header, body: body, retryBody: retryBody}
+		return c.fetch(ctx, r, e, func(d *Deleted) bool { return d.Ranges != nil })
 	}
 
-	if isFixed := (s.Seqs != nil || s.Ranges != nil) && !s.Clamp; isFixed || o.DryRun {
-		return run(s, o.DryRun)
+	e := &effect{isHarmlessLate: true} // it names seqs, which are never used again
+	if isFixed := (s.Seqs != nil || s.Ranges != nil) && !s.Clamp; isFixed && !o.DryRun {
+		return run(e, bodyOf(s, false), nil)
 	}
-	planned, err := run(s, true)
-	if planned.DryRun = false; err != nil || len(planned.Ranges) == 0 {
+	planned, err := run(nil, bodyOf(s, true), nil)
+	if planned.DryRun = o.DryRun; err != nil || o.DryRun || len(planned.Ranges) == 0 {
 		return planned, err
 	}
-	deleteRanges := func(ranges []SeqRange) (Deleted, error) {
-		// With Clamp, it also succeeds if the channel was forgotten meanwhile.
-		deleted, err := run(selection{Ranges: ranges, Clamp: true}, false)
-		if errors.Is(err, ErrOutcomeUnknown) {
-			problemOf(err).Ranges = ranges
-		} else if err == nil {
-			deleted.Period = planned.Period
-		}
-		return deleted, err
-	}
-	deleted, err := deleteRanges(planned.Ranges)
 
-	// What arrived after the dry run, such as the end of a streamed answer, must not outlive the rest.
-	isOpen := (s.Keep != nil && *s.Keep == 0) || (s.Since != "" && s.Before == "")
-	hasNew := deleted.LastSeq > planned.Ranges[len(planned.Ranges)-1].End
-	if err != nil || !isOpen || o.IfMatch != nil || last.hasFailed || !hasNew {
-		return deleted, err
+	// With Clamp, it also succeeds if the channel was forgotten meanwhile.
+	fixed := bodyOf(selection{Ranges: planned.Ranges, Clamp: true}, false)
+	first := fixed
+	if o.IfMatch == nil && ((s.Keep != nil && *s.Keep == 0) || (s.Since != "" && s.Before == "")) {
+		first, e = bodyOf(s, false), &effect{} // only the node can find the end so that no conditional send survives
 	}
-	whole, err := deleteRanges([]SeqRange{{Start: planned.Ranges[0].Start, End: deleted.LastSeq}})
-	if err != nil {
-		return Deleted{}, err
+	deleted, err := run(e, first, fixed)
+	if errors.Is(err, ErrOutcomeUnknown) {
+		problemOf(err).Ranges = planned.Ranges
+	} else if err == nil {
+		deleted.Period = planned.Period
 	}
-	if whole.DeleteID == "" {
-		return deleted, nil
-	}
-	whole.DeletedCount += deleted.DeletedCount
-	whole.AlreadyDeletedCount -= deleted.DeletedCount
-	return whole, nil
+	return deleted, err
 }
 
 // A DeleteRecord is an entry of the delete log.

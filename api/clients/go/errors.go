@@ -59,6 +59,7 @@ type Error struct {
 	Version          int64  `json:"version,omitzero"`            // of the message, if an edit has expected another
 	DeleteID         string `json:"delete_id,omitzero"`          // of the delete that has removed the message
 	Hold             string `json:"hold,omitzero"`               // the name of the legal hold
+	State            State  `json:"state,omitzero"`              // of a message that is no longer open
 	HeldMessageCount int64  `json:"held_message_count,omitzero"` // what a job has left
 
 	// See ErrOutcomeUnknown.

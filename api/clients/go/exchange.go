@@ -41,6 +41,7 @@ type request struct {
 	query        query
 	header       http.Header
 	body         any
+	retryBody    any           // replaces the body after the first attempt
 	wait         time.Duration // the node should wait this long for a change
 	silence      time.Duration // the node may be silent this long, in addition to wait and the timeout
 	route        route

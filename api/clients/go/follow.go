@@ -42,90 +42,82 @@ type FollowOptions struct {
 // FollowAnswer has the text so far of a [Client.StreamAnswer], whenever it grows. The writer can be any client.
 func (c *Client) FollowAnswer(answer Answer, options *FollowOptions) *Stream[AnswerEvent] {
 	o := orZero(options)
-	d, badAnswer := c.newDraft(answer)
+	lookup, badAnswer := c.newLookup(answer)
 	heartbeat, badHeartbeat := heartbeatOf(o.Heartbeat)
 	if err := cmp.Or(badAnswer, badHeartbeat); err != nil {
 		return refusedStream[AnswerEvent](err)
 	}
-	f := &follower{draft: d}
-	beginsBy := time.Now().Add(cmp.Or(o.Wait, 15*time.Second))
+	f := &follower{answerLookup: lookup}
+	end := time.Now().Add(cmp.Or(o.Wait, 15*time.Second))
 
 	s := &Stream[AnswerEvent]{}
 	s.read = func(ctx context.Context) ([]AnswerEvent, error) {
-		ctx, cancel := c.untilClosed(ctx)
-		defer cancel()
-		end := beginsBy
-		if f.hasBegun {
+		if f.known.Seq != 0 {
 			end = time.Now().Add(heartbeat)
 		}
-		event, err := f.await(ctx, end)
-		if err != nil {
-			return nil, err
+		for {
+			if f.tail != nil {
+				if event := f.event(time.Until(end) <= 0); event.Kind != "" {
+					s.isDone = event.Kind != AnswerText
+					return []AnswerEvent{event}, nil
+				}
+			}
+			if err := f.update(ctx, end); err != nil {
+				return nil, err
+			}
 		}
-		s.isDone = event.Kind != AnswerText
-		return []AnswerEvent{*event}, nil
 	}
 	return s
 }
 
 type follower struct {
-	*draft
-	hasBegun bool
-	text     string // what the caller has
+	*answerLookup
+	tail  *tail
+	known Message // what the caller has
 }
 
-func (f *follower) await(ctx context.Context, end time.Time) (*AnswerEvent, error) {
-	for {
-		hasChanged, err := f.update(ctx, time.Until(end))
-		if err != nil {
-			return nil, err
+func (f *follower) update(ctx context.Context, end time.Time) error {
+	if f.tail == nil {
+		position, err := f.load(ctx)
+		if err == nil {
+			f.tail = &tail{client: f.client, address: f.address, place: tailPlace{position: position}}
 		}
-		if event, err := f.event(ctx, time.Until(end) <= 0); event != nil || err != nil {
-			return event, err
-		}
-		if !hasChanged {
-			if err := sleep(ctx, min(time.Until(end), quietPause)); err != nil {
-				return nil, err
-			}
-		}
+		return err
 	}
+	f.tail.heartbeat = time.Until(end)
+	events, err := f.tail.read(ctx)
+	for _, event := range events {
+		if event.Kind == EventReset {
+			f.tail = nil
+		}
+		f.take(event.Message)
+		f.drop(event.Ranges...)
+	}
+	return err
 }
 
-// event returns nil if there is nothing to say yet.
-func (f *follower) event(ctx context.Context, isDue bool) (_ *AnswerEvent, err error) {
-	if message, found := f.find(f.ClientMsgNo); found {
-		done := &AnswerEvent{Kind: AnswerDone, Text: f.text, Message: message}
-		if message.Payload.Encoding() == EncodingText {
-			done.Text = message.Payload.String()
-		}
-		if added, hasGrown := strings.CutPrefix(done.Text, f.text); hasGrown {
-			done.Added = added
-		}
-		return done, nil
+// event has no Kind if there is nothing to say yet.
+func (f *follower) event(isDue bool) AnswerEvent {
+	m, known, hasBegun := f.message, f.known.Payload.String(), f.known.Seq != 0
+	event := AnswerEvent{Kind: AnswerText, Text: known}
+	if m.Payload.Encoding() == EncodingText {
+		event.Text = m.Payload.String()
 	}
-	gone := &AnswerEvent{Kind: AnswerGone}
-	if !f.hasQuestion() {
-		return gone, nil
+	added, hasGrown := strings.CutPrefix(event.Text, known) // if not, the cluster was restored, or it is an edit
+	if hasGrown {
+		event.Added = added
 	}
 
-	pieces := f.pieces()
-	isAlive := len(pieces) > 0
-	if isAlive && (!f.hasBegun || isDue) {
-		if isAlive, err = f.isFresh(ctx, pieces[0].Message); err != nil {
-			return nil, err
-		}
+	switch isOpen := m.State == StateOpen; {
+	case !isDue && !hasBegun && m.Seq == 0 && f.hasQuestion:
+		return AnswerEvent{}
+	case m.Seq == 0 || (hasBegun && m.Seq != f.known.Seq) || (isOpen && !hasGrown):
+		return AnswerEvent{Kind: AnswerGone}
+	case !isOpen:
+		event.Kind, event.Message = AnswerDone, m
+	case !isDue && hasBegun && added == "":
+		return AnswerEvent{}
 	}
-	parts, _ := convertAll(pieces, func(one draftMessage) string { return *one.piece.Text })
-	text := strings.Join(parts, "")
-	added, hasGrown := strings.CutPrefix(text, f.text) // if not, someone has deleted a piece
-	switch {
-	case !isAlive && !f.hasBegun && !isDue:
-		return nil, nil
-	case !isAlive || !hasGrown:
-		return gone, nil
-	case f.hasBegun && added == "" && !isDue:
-		return nil, nil
-	}
-	f.hasBegun, f.text = true, text
-	return &AnswerEvent{Kind: AnswerText, Text: text, Added: added}, nil
+	f.known = m
+	return event
 }

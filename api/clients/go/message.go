@@ -17,6 +17,16 @@ type SeqRange struct {
 // Contains reports whether the seq is in the range.
 func (r SeqRange) Contains(seq int64) bool { return r.Start <= seq && seq <= r.End }
 
+// A State is that of an answer that is not complete. A complete one has none, like any other message.
+type State string
+
+// The states of an answer.
+const (
+	StateOpen      State = "open"      // its text still grows
+	StateStopped   State = "stopped"   // it was stopped, and keeps its text
+	StateAbandoned State = "abandoned" // it has lost its writer, and only a legal hold keeps it
+)
+
 // A Message is a stored message. Its channel and its seq identify it. As JSON, it has the form of the HTTP API, with
 // the member "channel".
 type Message struct {
@@ -30,6 +40,8 @@ type Message struct {
 	EditedAt    time.Time // zero until then
 	ExpiresAt   time.Time // zero without a TTL
 	Payload     Payload
+	State       State
+	QuestionSeq int64 // of an answer
 
 	// These come from the routes of WuKongIM.
 	Topic   string
@@ -50,6 +62,8 @@ type wireMessage struct {
 	Version     int64          `json:"version"`
 	EditedAt    int64          `json:"edited_at,omitzero"`
 	ExpiresAt   int64          `json:"expires_at,omitzero"`
+	State       State          `json:"state,omitzero"`
+	QuestionSeq int64          `json:"question_seq,omitzero"`
 	Topic       string         `json:"topic,omitzero"`
 	Setting     int            `json:"setting,omitzero"`
 	Header      map[string]int `json:"header,omitzero"`
@@ -74,7 +88,7 @@ func (w *wireMessage) message(channel string) (Message, error) {
 	return Message{
 		Channel: channel, Seq: w.Seq, ID: w.ID, ClientMsgNo: w.ClientMsgNo, FromUID: w.FromUID,
 		Timestamp: time.UnixMilli(w.Timestamp), Version: cmp.Or(w.Version, 1),
-		EditedAt: timeOf(w.EditedAt), ExpiresAt: timeOf(w.ExpiresAt),
+		EditedAt: timeOf(w.EditedAt), ExpiresAt: timeOf(w.ExpiresAt), State: w.State, QuestionSeq: w.QuestionSeq,
 		Payload: payload, Topic: w.Topic, Setting: w.Setting, Header: w.Header,
 	}, err
 }
@@ -108,6 +122,7 @@ func (m Message) MarshalJSON() ([]byte, error) {
 		Channel: m.Channel, Seq: m.Seq, ID: m.ID, ClientMsgNo: m.ClientMsgNo, FromUID: m.FromUID,
 		Timestamp: millisecondsOf(m.Timestamp), Version: m.Version,
 		EditedAt: millisecondsOf(m.EditedAt), ExpiresAt: millisecondsOf(m.ExpiresAt),
+		State: m.State, QuestionSeq: m.QuestionSeq,
 		wirePayload: payload, Topic: m.Topic, Setting: m.Setting, Header: m.Header,
 		Slot: m.Slot, ChannelNumber: m.ChannelNumber,
 	})

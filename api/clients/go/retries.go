@@ -45,11 +45,7 @@ type attempts struct {
 	pause     time.Duration
 	hasFailed bool  // also at the node of a hint
 	unusable  []int // the nodes with a lasting failure
-
-	isChecked bool // call returns errCheckAgain in place of each retry
 }
-
-var errCheckAgain = errors.New("the caller must decide on the next attempt")
 
 func (c *Client) newAttempts(e *effect) *attempts {
 	return &attempts{client: c, effect: e, node: c.leaders.begin(), pause: firstPause}
@@ -162,8 +158,11 @@ func (a *attempts) call(ctx context.Context, r *request) error {
 		} else if err := a.failed(ctx, f); err != nil {
 			return err
 		}
-		if a.isChecked {
-			return errCheckAgain
+		if r.retryBody != nil {
+			r.body = r.retryBody
+			if body, err = r.content(); err != nil {
+				return err
+			}
 		}
 		node, w = a.node, nil
 	}

@@ -77,6 +77,11 @@ type wireNewMessage struct {
 	TTL             string `json:"ttl,omitzero"`
 	Timestamp       *int64 `json:"timestamp,omitzero"`
 	ExpectedLastSeq *int64 `json:"expected_last_seq,omitzero"`
+
+	// Of an answer:
+	State       State  `json:"state,omitzero"`
+	QuestionSeq int64  `json:"question_seq,omitzero"`
+	Lease       string `json:"lease,omitzero"`
 }
 
 func (m NewMessage) wire(key string) (w wireNewMessage, err error) {
@@ -305,21 +310,17 @@ type Edited struct {
 func (c *Client) Edit(
 	ctx context.Context, channel string, seq, expectedVersion int64, payload Payload, options *EditOptions,
 ) (Edited, error) {
-	r, err := editRequest(channel, seq, expectedVersion, payload, options)
-	if err != nil {
-		return Edited{}, err
-	}
-	e := &effect{isHarmlessLate: true} // it names a version
-	return c.fetch(ctx, r, e, func(edited *Edited) bool { return edited.Version > 0 })
-}
-
-func editRequest(channel string, seq, version int64, payload Payload, options *EditOptions) (*request, error) {
 	path, badPath := messagePath(channel, seq)
 	wire, badPayload := payload.wire()
+	if err := cmp.Or(badPath, badPayload); err != nil {
+		return Edited{}, err
+	}
 	body := struct {
 		wirePayload
 		EditOptions
 		ExpectedVersion int64 `json:"expected_version"`
-	}{wire, orZero(options), version}
-	return &request{method: http.MethodPut, path: path, body: &body}, cmp.Or(badPath, badPayload)
+	}{wire, orZero(options), expectedVersion}
+	r := &request{method: http.MethodPut, path: path, body: &body}
+	e := &effect{isHarmlessLate: true} // it names a version
+	return c.fetch(ctx, r, e, func(edited *Edited) bool { return edited.Version > 0 })
 }

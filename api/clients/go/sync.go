@@ -30,7 +30,7 @@ type Change struct {
 	// Reset says to drop all messages of the channel, because no delete would reach them any more. The cluster was
 	// restored, the position is damaged, or the token does not allow the channel. The other fields are then empty.
 	Reset    bool       `json:"reset,omitzero"`
-	Edited   []Message  `json:"edited"`   // replace those that you have with a lower Version
+	Edited   []Message  `json:"edited"`   // replace those that you have, unless yours has a higher Version
 	Deleted  []SeqRange `json:"deleted"`  // drop these
 	Messages []Message  `json:"messages"` // add these; oldest first
 	Position string     `json:"position"` // for the next Place

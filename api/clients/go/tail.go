@@ -62,21 +62,24 @@ func (c *Client) Tail(channel string, options *TailOptions) *Stream[Event] {
 
 // A tailPlace is the position of an event. The node has one position for a whole reply. An event inside a reply gets
 // the position before the reply, with a note of what the caller has received since: POSITION~SEQ~CHECKSUM. A tail that
-// starts there skips the messages up to SEQ, and the deletes and edits that have this checksum.
+// starts there skips the messages up to SEQ, and the deletes and edits that have this checksum. If it has received
+// open messages, ~OPEN follows, with the first seq: those from there on may have changed without a new version.
 type tailPlace struct {
 	position string // of the node; empty: the start of the channel
 	seq      int64
 	checksum uint32
+	openSeq  int64
 }
 
-var tailPosition = regexp.MustCompile(`^([\w-]*)(?:~([0-9]+)~([0-9]+))?$`)
+var tailPosition = regexp.MustCompile(`^([\w-]*)(?:~([0-9]+)~([0-9]+)(?:~([0-9]+))?)?$`)
 
 func parseTailPlace(text string) (tailPlace, error) {
 	if found := tailPosition.FindStringSubmatch(text); found != nil {
 		seq, badSeq := strconv.ParseInt(cmp.Or(found[2], "0"), 10, 64)
 		checksum, badChecksum := strconv.ParseUint(cmp.Or(found[3], "0"), 10, 32)
-		if badSeq == nil && badChecksum == nil {
-			return tailPlace{found[1], seq, uint32(checksum)}, nil
+		openSeq, badOpenSeq := strconv.ParseInt(cmp.Or(found[4], "0"), 10, 64)
+		if badSeq == nil && badChecksum == nil && badOpenSeq == nil {
+			return tailPlace{found[1], seq, uint32(checksum), openSeq}, nil
 		}
 	}
 	detail := "Position must be that of an event, a history or a change"
@@ -87,6 +90,9 @@ func (p tailPlace) String() string {
 	if p.position != "" && p.seq == 0 && p.checksum == 0 {
 		return p.position
 	}
+	if p.openSeq != 0 {
+		return fmt.Sprintf("%s~%d~%d~%d", p.position, p.seq, p.checksum, p.openSeq)
+	}
 	return fmt.Sprintf("%s~%d~%d", p.position, p.seq, p.checksum)
 }
 
@@ -95,7 +101,7 @@ func (p tailPlace) eventsOf(change Change) (events []Event, after tailPlace) {
 	var checksum uint32
 	update := func(event Event, summary string) {
 		checksum = crc32.ChecksumIEEE(fmt.Appendf(nil, "%d %s", checksum, summary))
-		event.Position = tailPlace{p.position, p.seq, checksum}.String()
+		event.Position = tailPlace{p.position, p.seq, checksum, p.openSeq}.String()
 		if events = append(events, event); checksum == p.checksum {
 			events = nil
 		}
@@ -106,25 +112,32 @@ func (p tailPlace) eventsOf(change Change) (events []Event, after tailPlace) {
 	}
 	edits := slices.Clip(change.Edited)
 	for _, m := range change.Messages {
-		if m.Seq <= p.seq && m.Version > 1 {
+		if m.Seq <= p.seq && (m.Version > 1 || (p.openSeq != 0 && p.openSeq <= m.Seq)) {
 			edits = append(edits, m)
 		}
 	}
 	for _, m := range edits {
-		update(Event{Kind: EventEdit, Message: m}, fmt.Sprintf("%d.%d", m.Seq, m.Version))
+		summary := fmt.Sprintf("%d.%d", m.Seq, m.Version)
+		if m.State == StateOpen {
+			summary += fmt.Sprint(".", len(m.Payload.String()))
+		}
+		update(Event{Kind: EventEdit, Message: m}, summary)
 	}
 
 	if len(events) == 0 {
 		checksum = p.checksum
 	}
-	after = tailPlace{position: change.Position, seq: p.seq}
+	after = tailPlace{position: change.Position, seq: p.seq, openSeq: p.openSeq}
 	for _, m := range change.Messages {
 		if m.Seq > p.seq {
-			inside := tailPlace{p.position, m.Seq, checksum}
+			if p.openSeq == 0 && m.State == StateOpen {
+				p.openSeq = m.Seq
+			}
+			inside := tailPlace{p.position, m.Seq, checksum, p.openSeq}
 			events = append(events, Event{Kind: EventMessage, Message: m, Position: inside.String()})
 		}
 		if m.Seq >= p.seq {
-			after.seq = 0
+			after.seq, after.openSeq = 0, 0
 		}
 	}
 	if len(events) > 0 {

@@ -1,17 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
-"""How an answer begins and ends. The client's `stream_answer` writes it, in a thread of its own."""
+"""How an answer begins and ends. The client's `stream_answer` writes it, in a thread of its own.
+
+That thread runs asyncio, so that a stop or a delete cancels the request to the model, also while that is silent.
+"""
+import asyncio
 import atexit
 import concurrent.futures
 import contextlib
 import logging
 import threading
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import AsyncIterator
 
 import model
-from conversations import ROOT, Conversation, Refused, Tree, lethe, payload_of
+from conversations import OPTIONS, ROOT, SERVERS, Conversation, Refused, Tree, lethe, payload_of
 
-from lethe import Conflict, Denied, LetheError
+from lethe import AsyncClient, Conflict, Denied, Held, LetheError, NotFound
 
 ANSWER_CHARACTERS = 150_000  # so that a turn fits into a message of 1 MiB
 TTL = 15  # seconds for which the answer of a process that has died keeps its conversation busy
@@ -45,7 +49,7 @@ def regenerate(conversation: Conversation, key: str, question: str | None) -> No
 def store_request(conversation: Conversation, tree: Tree, key: str, request: dict) -> None:
     """Stores the message that asks for an answer, unless the conversation has changed. So one of two requests wins."""
     tree.branch(request["parent"])  # refuses a parent that is deleted
-    if text_so_far(conversation, tree) is not None or is_beginning(conversation, tree, key):
+    if tree.answering or is_beginning(conversation, tree, key):
         raise Refused(409, "Another answer is being written. Wait for it, or stop it.")
     try:
         lethe.send(conversation.channel, request, from_uid=conversation.user, client_msg_no=key, if_match=tree.etag)
@@ -67,21 +71,19 @@ def begin(conversation: Conversation, tree: Tree, question: str, answer: str) ->
     begun: concurrent.futures.Future[None] = concurrent.futures.Future()
     turns, turn = tree.branch(question), {"role": "assistant", "parent": question}
 
-    def words() -> Iterator[str]:
-        begun.set_result(None)
-        if not (yield from words_of(turns)):
-            turn["ending"] = "failed"
-
-    def write() -> None:
-        options = {"from_uid": conversation.user, "client_msg_no": answer, "ttl": TTL}
+    async def write() -> None:
         try:
-            lethe.stream_answer(
-                conversation.channel,
-                tree.seqs[question],
-                words(),
-                payload=lambda text: turn | {"text": text},
-                **options,
-            )
+            async with AsyncClient(SERVERS, **OPTIONS) as writer:
+                await writer.stream_answer(
+                    conversation.channel,
+                    tree.seqs[question],
+                    words_of(turns, turn),
+                    from_uid=conversation.user,
+                    client_msg_no=answer,
+                    payload=lambda text: turn | {"text": text},
+                    ttl=TTL,
+                    on_begin=lambda _: begun.set_result(None),
+                )
         except LetheError as error:
             if not begun.done() and error.code != "answer_in_progress":
                 begun.set_exception(error)
@@ -92,18 +94,18 @@ def begin(conversation: Conversation, tree: Tree, question: str, answer: str) ->
             if not begun.done():
                 begun.set_result(None)
 
-    thread = threading.Thread(target=write, daemon=True)
+    thread = threading.Thread(target=lambda: asyncio.run(write()), daemon=True)
     running[thread] = conversation
     thread.start()
     begun.result()
 
 
-def words_of(turns: list[dict]):
-    """Yields the words of the model, and returns whether it has finished its answer."""
+async def words_of(turns: list[dict], turn: dict) -> AsyncIterator[str]:
+    """Yields the words of the model. If it does not finish its answer, that is noted in `turn`."""
     length = 0
     try:
-        with contextlib.closing(model.generate(turns)) as words:
-            for word in words:
+        async with contextlib.aclosing(model.generate(turns)) as words:
+            async for word in words:
                 length += len(word)
                 if length > ANSWER_CHARACTERS:
                     raise OverflowError("the answer is too long")
@@ -111,30 +113,29 @@ def words_of(turns: list[dict]):
     except Exception as error:  # its text may quote the user, and no erasure reaches a log
         status = getattr(getattr(error, "response", None), "status_code", "")
         log.error("the model has failed: %s %s", type(error).__name__, status)
-        return False
-    return length > 0
+        length = 0
+    if not length:
+        turn["ending"] = "failed"
 
 
-def text_so_far(conversation: Conversation, tree: Tree) -> str | None:
-    """Returns None if no answer is being written."""
-    return next(conversation.follow(tree.answering)).get("text") if tree.answering else None
-
-
-def stop(conversation: Conversation, ending: str) -> None:
-    """Stores the text so far under the id of the answer. That ends its writer, in whichever process it runs."""
-    tree = conversation.read()
-    if (text := text_so_far(conversation, tree)) is None:
-        return
-    turn = {"role": "assistant", "text": text, "parent": tree.answering["parent"], "ending": ending}
-    try:
-        conversation.append(turn, tree.answering["id"])
-    except LetheError as error:
-        if not isinstance(error, Conflict) and error.code != "client_msg_no_reused":  # it has just ended
-            raise
+def stop(conversation: Conversation) -> None:
+    """Keeps the text so far, and ends the writer, in whichever process it runs."""
+    if answering := conversation.read().answering:
+        options = {"from_uid": conversation.user, "client_msg_no": answering["id"]}
+        with contextlib.suppress(NotFound):  # it has just been deleted
+            lethe.stop_answer(conversation.channel, answering["seq"], **options)
 
 
 @atexit.register
 def interrupt_all() -> None:
-    """A process that exits in good order keeps the text of its answers."""
+    """A process that exits in good order keeps the text of its answers. A send with the id of one stops it too."""
     for conversation in list(running.values()):
-        stop(conversation, "interrupted")
+        if answering := conversation.read().answering:
+            turn = {"role": "assistant", "text": answering["text"], "parent": answering["parent"]}
+            try:
+                conversation.append(turn | {"ending": "interrupted"}, answering["id"])
+            except Held:  # it has grown since, and a legal hold forbids to lose that text
+                stop(conversation)
+            except LetheError as error:
+                if not isinstance(error, Conflict) and error.code != "client_msg_no_reused":  # it has just ended
+                    raise

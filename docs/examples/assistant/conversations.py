@@ -14,7 +14,7 @@ The last turn or choice decides which branch is shown. An answer that is incompl
 Without a chosen title, the beginning of the first turn is shown. A copy of that beginning would outlast the delete of
 the turn. The sidebar gets only the first message, so a rename marks that with "is_renamed".
 
-While an answer grows, the channel also has its pieces, which the client writes and deletes (answers.py).
+While an answer grows, it is an open message with plain text (answers.py). A stop leaves it as that text.
 
 Everything is sent as the user, also the answers. They quote the user, and an erasure selects by sender.
 """
@@ -23,13 +23,14 @@ import os
 import ssl
 from collections.abc import Iterable
 
-from lethe import AnswerEvent, Client, Message, Stream, is_piece
+from lethe import Client, Message
 
-lethe = Client(
-    os.environ.get("LETHE_SERVER", "localhost:5001"),
-    token=os.environ.get("LETHE_TOKEN"),
-    verify=ssl.create_default_context(cafile=os.environ.get("LETHE_CACERT")),
-)
+SERVERS = os.environ.get("LETHE_SERVER", "localhost:5001")
+OPTIONS = {
+    "token": os.environ.get("LETHE_TOKEN"),
+    "verify": ssl.create_default_context(cafile=os.environ.get("LETHE_CACERT")),
+}
+lethe = Client(SERVERS, **OPTIONS)
 
 ROOT = ""  # the parent of a first question
 TITLE_CHARACTERS = 80
@@ -48,6 +49,8 @@ class Refused(Exception):
 
 def payload_of(message: Message) -> dict:
     """Another program, such as lethectl, can send any payload. This leaves out what has not the expected type."""
+    if message.get("state") == "stopped" and isinstance(message["payload"], str):
+        return {"role": "assistant", "text": message["payload"], "ending": "stopped"}
     members = message["payload"] if isinstance(message["payload"], dict) else {}
     return {"text": ""} | {name: value for name, value in members.items() if isinstance(value, TYPES.get(name, object))}
 
@@ -59,31 +62,29 @@ class Tree:
         """state: that of the channel, from before the messages were read."""
         self.etag, self.last_seq = (state["etag"], state["last_seq"]) if state else ("", 0)
         messages = list(messages)
-        pieces = [one["payload"] for one in messages if is_piece(one)]
-        messages = [one for one in messages if not is_piece(one)]
         self.seqs: dict[str, int] = {}  # of all messages, by id
         self.title = title_in(messages) if messages else ""
         self.turns: dict[str, dict] = {}  # by id, each after its parent
         self.current = ROOT  # the last turn of the branch that is shown
+        self.answering: dict | None = None  # the answer that is open. Its writer may have died
         # The nearest turn at or above each message. An import also has messages that are not shown, such as tool calls.
         nearest = {ROOT: ROOT}
+        keys: dict[int, str] = {}  # by seq
         for message in messages:
             key, payload = message["client_msg_no"] or message["message_id"], payload_of(message)
             if key in nearest:
                 continue
             self.seqs[key] = message["message_seq"]
-            parent = nearest.get(payload.get("parent"), self.current)
+            keys[message["message_seq"]] = key
+            parent = nearest.get(payload.get("parent", keys.get(message.get("question_seq"))), self.current)
+            if message.get("state") == "open" and "question_seq" in message:
+                seq, text = message["question_seq"], message["payload"]
+                self.answering = {"id": key, "parent": parent, "seq": seq, "text": text}
             if is_turn(payload):
                 self.turns[key] = turn_of(key, parent, payload)
             nearest[key] = key if key in self.turns else parent
             if key in self.turns or payload.get("role") == "choice":
                 self.current = nearest[key]
-
-        self.answering: dict | None = None  # the last answer, if it is unfinished. Its writer may have died
-        for piece in pieces[-1:]:
-            parent = next((key for key in self.turns if self.seqs[key] == piece["question_seq"]), None)
-            if parent and piece["answer"] not in self.seqs:
-                self.answering = {"id": piece["answer"], "parent": parent, "seq": piece["question_seq"]}
 
     def find(self, key: str) -> dict:
         if key not in self.turns:
@@ -165,10 +166,6 @@ class Conversation:
         state = lethe.channel(self.channel)
         return Tree(lethe.history(self.channel), state)
 
-    def follow(self, answering: dict) -> Stream[AnswerEvent]:
-        options = {"from_uid": self.user, "client_msg_no": answering["id"], "wait": 0, "heartbeat": 1}
-        return lethe.follow_answer(self.channel, answering["seq"], **options)
-
     def append(self, payload: dict, key: str | None = None) -> None:
         """Stores a message once. Raises Conflict if the conversation was deleted, so that nothing late revives it."""
         lethe.send(self.channel, payload, from_uid=self.user, client_msg_no=key, unless_empty=True)
@@ -199,7 +196,7 @@ class Conversation:
         return title
 
     def delete(self) -> None:
-        while lethe.channel(self.channel)["message_count"]:  # `clear` leaves what an answer adds meanwhile
+        if lethe.channel(self.channel)["message_count"]:  # a legal hold would refuse also an empty one
             lethe.clear(self.channel)
 
 

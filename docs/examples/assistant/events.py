@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import accounts
 from conversations import Conversation, Tree, lethe
 
-from lethe import is_piece, messages_of
+from lethe import messages_of
 
 QUIET_SECONDS = 5  # between two looks at the account, and at the connection of the browser
 
@@ -22,24 +22,12 @@ def follow(conversation: Conversation) -> Iterator[dict | None]:
     cache: dict = {}
     page, is_closed = Page(), None
 
-    def read() -> Tree:
-        """`messages_of` would hide the pieces if our clock were fast."""
-        copy = cache[conversation.channel]
-        return Tree([] if is_closed else [*messages_of(copy), *filter(is_piece, copy["messages"])])
-
     with lethe.watch(cache, [conversation.channel], heartbeat=QUIET_SECONDS) as changes:
         for changed in changes:
             if is_closed is None or not changed:
                 is_closed = accounts.is_closed(conversation.user)
 
-            tree = read()
-            if answering := tree.answering:
-                for event in conversation.follow(answering):
-                    lethe.sync(cache, [conversation.channel])  # turns can be deleted while an answer grows
-                    tree = read()
-                    if event["event"] == "text" and tree.answering == answering:
-                        yield page.update(tree, event["text"])
-            yield page.update(tree, None)
+            yield page.update(Tree([] if is_closed else messages_of(cache[conversation.channel])))
 
 
 class Page:
@@ -50,15 +38,16 @@ class Page:
         self.turns: dict[str, dict] = {}
         self.length = 0  # of the draft
 
-    def update(self, tree: Tree, draft: str | None) -> dict | None:
-        answering = None if draft is None else {name: tree.answering[name] for name in ("id", "parent")}
+    def update(self, tree: Tree) -> dict | None:
+        answering = tree.answering and {name: tree.answering[name] for name in ("id", "parent")}
+        draft = tree.answering["text"] if answering else ""
         state = {"title": tree.title, "current": tree.current, "answering": answering}
         is_same_answer = answering == self.state.get("answering")
         changes = {
             "turns": [turn for key, turn in tree.turns.items() if self.turns.get(key) != turn],
             "removed": [key for key in self.turns if key not in tree.turns],
-            "draft": (draft or "")[self.length if is_same_answer else 0 :],
+            "draft": draft[self.length if is_same_answer else 0 :],
         }
         has_news = state != self.state or any(changes.values())
-        self.state, self.turns, self.length = state, tree.turns, len(draft or "")
+        self.state, self.turns, self.length = state, tree.turns, len(draft)
         return state | changes if has_news else None

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """The language model: any server with the chat completions API of OpenAI, or else an echo."""
+import asyncio
 import json
 import os
-import time
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator
 
 import httpx
 
@@ -14,24 +14,25 @@ CONTEXT_CHARACTERS = 100_000
 SILENCE_SECONDS = 120
 
 
-def generate(turns: list[dict]) -> Iterator[str]:
+def generate(turns: list[dict]) -> AsyncGenerator[str, None]:
     """Takes the turns of one branch, each with `role` and `text`, and yields the parts of the answer."""
     return complete(turns) if URL else echo(turns)
 
 
-def echo(turns: list[dict]) -> Iterator[str]:
+async def echo(turns: list[dict]) -> AsyncGenerator[str, None]:
     for word in f"I am not a model. You wrote: {turns[-1]['text']}".split(" "):
-        time.sleep(0.2)
+        await asyncio.sleep(0.2)
         yield word + " "
 
 
-def complete(turns: list[dict]) -> Iterator[str]:
+async def complete(turns: list[dict]) -> AsyncGenerator[str, None]:
     body = {"model": NAME, "stream": True, "messages": context_of(turns)}
     headers = {"Authorization": f"Bearer {KEY}"} if KEY else {}
     url = URL.rstrip("/") + "/chat/completions"
-    with httpx.stream("POST", url, json=body, headers=headers, timeout=SILENCE_SECONDS) as reply:
+    client = httpx.AsyncClient(headers=headers, timeout=SILENCE_SECONDS)
+    async with client, client.stream("POST", url, json=body) as reply:
         reply.raise_for_status()
-        for line in reply.iter_lines():
+        async for line in reply.aiter_lines():
             field, _, data = line.partition(":")
             if field != "data":
                 continue

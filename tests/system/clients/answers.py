@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The streamed answer, which each client writes and follows in the same format. `call` is a Driver.
+"""The streamed answer, which each client writes, follows and stops. `call` is a Driver.
 
 A driver takes {"$pieces": URL} as the source of an answer, and gets each piece with a POST to that URL."""
 import concurrent.futures
@@ -37,10 +37,13 @@ class Talk:
         body = {"payload": payload, "from_uid": self.user, "client_msg_no": secrets.token_hex(8)} | members
         return self.node.insist("POST", self.path + "/messages", body).json["message_seq"]
 
-    def send_piece(self, number, text, ttl=60, from_uid="bot"):
-        """As docs/reference/api.md describes it."""
-        piece = {"answer": f"answer-{self.seq}", "question_seq": self.seq, "number": number, "text": text}
-        return self.send(piece, from_uid=from_uid, client_msg_no="lethe-piece-" + secrets.token_hex(8), ttl=ttl)
+    def begin(self, text="", **members):
+        """Writes as another client does. Returns the seq."""
+        name = {"from_uid": "bot", "client_msg_no": f"answer-{self.seq}", "question_seq": self.seq}
+        return self.send(text, state="open", **{key: value for key, value in (name | members).items() if value})
+
+    def append(self, seq, offset, text, verb="append"):
+        self.node.insist("POST", f"{self.path}/messages/{seq}:{verb}", {"offset": offset, "text": text}, expect=200)
 
     def delete(self, **selection):
         return self.node.insist("POST", self.path + "/deletes", selection, expect=200)
@@ -62,17 +65,15 @@ class Talk:
     def payloads(self):
         return [one["payload"] for one in self.messages()]
 
-    def pieces(self):
-        return [one for one in self.messages() if one["client_msg_no"].startswith("lethe-piece-")]
+    def states(self):
+        return [(one["payload"], one.get("state")) for one in self.messages()[1:]]
 
     def grows_to(self, text):
-        def written():
-            found = None
-            for piece in (one["payload"] for one in self.pieces()):
-                found = piece["text"] if piece["number"] == 0 or found is None else found + piece["text"]
-            return found
+        wait_until(lambda: (text, "open") in self.states(), PATIENCE, f"the answer has {text[:20]!r}")
 
-        wait_until(lambda: written() == text, PATIENCE, f"the pieces have {text[:20]!r}")
+    def has_ended(self):
+        """Waits for the writer, whose source is silent."""
+        self.reply.result(PATIENCE)
 
     @contextlib.contextmanager
     def answering(self, **options):
@@ -89,7 +90,7 @@ class Talk:
 
         with serving(Model) as port, concurrent.futures.ThreadPoolExecutor(1) as pool:
             source = {"$pieces": f"http://127.0.0.1:{port}"}
-            reply = pool.submit(
+            reply = self.reply = pool.submit(
                 self.call.ask, "stream_answer", self.channel, self.seq, source, from_uid="bot", **options
             )
             try:
@@ -118,8 +119,8 @@ class Talk:
             return self.follow(**options)
 
 
-def is_answer(method, target, body):
-    return method == "POST" and target.endswith("/messages") and body["client_msg_no"].startswith("answer-")
+def is_close(_method, target, _body):
+    return target.endswith(":close")
 
 
 def has_text(body, text):
@@ -143,35 +144,49 @@ def after(step):
 
 
 @also_in_a_browser
-def test_pieces_become_one_message(nodes, call):
+def test_an_answer_is_one_message(nodes, call):
     talk = Talk(nodes, call, "one")
-    with talk.answering() as say:
+    asked_at = talk.messages()[0]["timestamp"]
+    with talk.answering(timestamp=asked_at) as say:
         talk.grows_to("")
-        say("Be")
-        talk.grows_to("Be")
-        other = talk.send("meanwhile")
+        say("B\u00e9")
+        talk.grows_to("B\u00e9")
+        talk.send("meanwhile")
         say("cause")
-        talk.grows_to("Because")
-        name = {"answer": f"answer-{talk.seq}", "question_seq": talk.seq}
-        equal(
-            [(one["payload"], one["from_uid"], one["expires_at"] - one["timestamp"]) for one in talk.pieces()],
-            [(name | {"number": at, "text": text}, "bot", 60000) for at, text in enumerate(["", "Be", "cause"])],
-        )
-        talk.delete(seqs=[other])
+        talk.grows_to("B\u00e9cause")
         say(" \U0001f600")
-    first = talk.outcome
-    equal((talk.payloads(), first["duplicate"]), (["why?", "Because \U0001f600"], False))
-    equal([one["payload"] for one in call("export", "bot", channel=talk.channel)], ["Because \U0001f600"])
+    text, first = "B\u00e9cause \U0001f600", talk.outcome
+    equal(talk.states(), [(text, None), ("meanwhile", None)])
+    equal((first["message_seq"], first["duplicate"]), (talk.seq + 1, False))
+    equal(talk.messages()[1]["timestamp"], asked_at)
+    equal(talk.node.insist("GET", talk.path + "/deletes?include_automatic=true").json["deletes"], [])
 
-    again = talk.answer("never read")
+    again = talk.answer(FAIL)
     equal((again["message_seq"], again["duplicate"]), (first["message_seq"], True))
     talk.answer("Or else", client_msg_no="second")
-    equal(talk.payloads(), ["why?", "Because \U0001f600", "Or else"])
-    equal((talk.follow(), talk.follow(client_msg_no="second")), (["Because \U0001f600"], ["Or else"]))
+    equal((talk.follow(), talk.follow(client_msg_no="second")), ([text], ["Or else"]))
 
-    talk.delete(seqs=[first["message_seq"]])
-    equal(talk.answer("back again")[0], "AlreadyDeleted")
-    equal(talk.payloads(), ["why?", "Or else"])
+
+def test_a_deleted_answer_is_made_again(nodes, call):
+    """But not under a name that the caller has chosen. That refusal comes before the source, which would fail."""
+    talk = Talk(nodes, call, "again")
+    seq = talk.send("stored in one piece", from_uid="bot", client_msg_no=f"answer-{talk.seq}")
+    equal(talk.answer(FAIL)["message_seq"], seq)
+    talk.delete(seqs=[seq])
+    name = f"answer-{talk.seq}-after-{seq}"
+    for text in "better", "best":
+        sent = talk.answer(text)
+        equal((sent["client_msg_no"], sent["duplicate"]), (name, False))
+        equal((talk.follow(), talk.answer(FAIL)["message_seq"]), ([text], sent["message_seq"]))
+        talk.delete(seqs=[sent["message_seq"]])
+        name = f"answer-{talk.seq}-after-{sent['message_seq']}"
+
+    talk.delete(seqs=[talk.answer("a", client_msg_no="mine")["message_seq"]])
+    equal(talk.answer(FAIL, client_msg_no="mine")[0], "AlreadyDeleted")
+    talk.answer("a", client_msg_no="earlier")
+    talk.seq = talk.send("and why?")
+    equal(talk.answer(FAIL, client_msg_no="earlier")[1], "client_msg_no_reused")
+    equal(talk.payloads(), ["why?", "a", "and why?"])
 
 
 @also_in_a_browser
@@ -183,7 +198,7 @@ def test_a_source_that_fails_leaves_nothing(nodes, call):
         say(FAIL)
     equal(talk.outcome[1], "model")
     equal(talk.answer("x" * 600_000, "x" * 600_000), ["Invalid", "too_large"])
-    equal(talk.answer("a", ttl=1), ["Invalid", "bad_parameter"])
+    equal(talk.answer(FAIL, ttl=3601), ["Invalid", "bad_parameter"])
     equal(talk.payloads(), ["why?"])
 
     if call.name != "go":  # its strings have no surrogates
@@ -195,74 +210,120 @@ def test_a_source_that_fails_leaves_nothing(nodes, call):
 def test_a_reader_gets_the_text_so_far_and_then_each_piece(nodes, call):
     talk = Talk(nodes, call, "reader")
     equal(talk.follow(wait=0), ["gone"])
-    seqs = [talk.send_piece(0, "a"), talk.send_piece(1, "b")]
-    talk.send_piece(2, "forged", from_uid="eve")
-    talk.send("forged", from_uid="eve", client_msg_no=f"answer-{talk.seq}")
-    talk.send({"answer": "a", "question_seq": 1, "number": 0, "text": "a user's"}, ttl=60)
-    equal(call("pieces_in", talk.channel), [False, True, True, True, False, False])
+    talk.begin("forged", from_uid="eve")
+    seq = talk.begin("ab")
+    message = call("message", talk.channel, seq)
+    equal((message["state"], message["question_seq"]), ("open", talk.seq))
     events = call("follow_answer", talk.channel, talk.seq, from_uid="bot", heartbeat=0.01, take=2)
     equal(events, [{"event": "text", "text": "ab", "added": "ab"}, {"event": "text", "text": "ab", "added": ""}])
+    steps = [lambda: talk.append(seq, 2, "c"), lambda: talk.append(seq, 3, "d", "close")]
+    equal(talk.follow_through(*steps), ["ab", "abc", "abcd"])
 
-    def renew():
-        talk.send_piece(0, "abcd")
-        talk.delete(seqs=seqs)
-
-    def finish():
-        talk.send("abcde", from_uid="bot", client_msg_no=f"answer-{talk.seq}")
-
-    steps = [lambda: seqs.append(talk.send_piece(2, "c")), renew, finish]
-    equal(talk.follow_through(*steps), ["ab", "abc", "abcd", "abcde"])
+    talk = Talk(nodes, call, "early")
+    equal(talk.follow_through(lambda: talk.begin("a"), lambda: talk.append(2, 1, "b", "close"), wait=60), ["a", "ab"])
 
 
 @also_in_a_browser
 def test_a_reader_learns_of_deletes(nodes, call):
-    for name, place in ("question", 0), ("middle", 2), ("last", 3):
+    """Also if a new answer has replaced the one that it follows."""
+
+    def replace():
+        talk.delete(seqs=[seq])
+        talk.begin("ab", client_msg_no=f"answer-{talk.seq}-after-{seq}")
+
+    for name, step in ("question", lambda: talk.delete(seqs=[talk.seq])), ("replaced", replace):
         talk = Talk(nodes, call, name)
-        seqs = [talk.seq] + [talk.send_piece(number, "a") for number in range(3)]
-        equal(talk.follow_through(lambda: talk.delete(seqs=[seqs[place]])), ["aaa", "gone"], name)
+        seq = talk.begin("a")
+        equal(talk.follow_through(step), ["a", "gone"], name)
+
+
+def test_a_copy_ends_with_the_final_text(nodes, call):
+    talk = Talk(nodes, call, "copied")
+    seq = talk.begin("a")
+    call("sync", "$cache", [talk.channel])
+    for offset, text, verb, wanted in (1, "b", "append", ("ab", "open")), (2, "", "close", ("ab", None)):
+        talk.append(seq, offset, text, verb)
+        equal(call("sync", "$cache", [talk.channel]), [talk.channel])
+        last = call.last["cache"][talk.channel]["messages"][-1]
+        equal((last["payload"], last.get("state")), wanted)
+
+
+def test_a_tail_that_resumes_inside_a_reply_misses_no_text(nodes, call):
+    """The message changes without a new version, after the tail has had it as a message, or as an edit."""
+    talk = Talk(nodes, call, "resumed")
+
+    def next_event(position):
+        (event,) = call("tail", talk.channel, position=position, take=1)
+        return event["position"], (event["event"], event["message"]["payload"], event["message"].get("state"))
+
+    call("history", talk.channel)
+    position, seq = call.last["position"], talk.begin("a", question_seq=None)
+    talk.send("later")
+    position, event = next_event(position)
+    equal(event, ("message", "a", "open"))
+    for offset, text, verb, state in (
+        (1, "\u00e9", "append", "open"),
+        (3, "b", "append", "open"),
+        (4, "", "close", None),
+    ):
+        talk.append(seq, offset, text, verb)
+        position, event = next_event(position)
+        equal(event, ("edit", talk.payloads()[1], state))
+    equal(next_event(position)[1], ("message", "later", None))
 
 
 def test_a_delete_ends_the_answer(nodes, call):
-    """Also if the name has a new conversation by then, and if the source is silent."""
+    """Also if the name has a new conversation by then, and while the source is silent."""
     for name in "cleared", "asked", "censored":
         talk = Talk(nodes, call, name)
         with talk.answering() as say:
             say("secret")
             talk.grows_to("secret")
-            seqs = {"cleared": range(talk.seq, talk.seq + 3), "asked": [talk.seq], "censored": [talk.seq + 2]}
-            talk.delete(seqs=list(seqs[name]))
+            talk.delete(
+                seqs={"cleared": [talk.seq, talk.seq + 1], "asked": [talk.seq], "censored": [talk.seq + 1]}[name]
+            )
             talk.send("new")
-            wait_until(lambda: not talk.pieces(), PATIENCE, "the writer removes its pieces")
-            say("more")
+            talk.has_ended()
         equal((talk.outcome, talk.payloads()), (DELETED, ["why?", "new"] if name == "censored" else ["new"]), name)
 
     talk.delete(keep=0)
     last_seq = talk.send("newer")
-    equal((talk.answer("late"), call("channel", talk.channel)["last_seq"]), (DELETED, last_seq))
+    equal((talk.answer(FAIL), call("channel", talk.channel)["last_seq"]), (DELETED, last_seq))
 
 
 @also_in_a_browser
 def test_a_delete_overtakes_a_request(nodes, call):
     """The request is refused, although the channel is not empty."""
-    for name, condition in ("piece", lambda *request: has_text(request[2], "secret")), ("end", is_answer):
+    for name, word in ("begin", '"open"'), ("append", "secret"), ("close", None):
         talk, last_seqs = Talk(nodes, call, f"overtaken-{name}"), []
 
         def replace():
             talk.delete(keep=0)
             last_seqs.append(talk.send("new"))
 
+        condition = (lambda *request: has_text(request[2], word)) if word else is_close
         with proxied(nodes, call, fault_for=once(condition, after(replace))), talk.answering() as say:
             say("secret")
-            if name == "piece":
-                wait_until(lambda: last_seqs, PATIENCE, "the piece")
-        equal((talk.outcome, [call("channel", talk.channel)["last_seq"]]), (DELETED, last_seqs), name)
+            if name == "append":
+                talk.has_ended()
+        equal((talk.outcome, talk.payloads()), (DELETED, ["new"]), name)
 
 
-def test_an_answer_that_ends_within_a_clear_goes_too(nodes, call):
-    """A clear selects its messages first. Here the answer is stored between its two requests."""
+def test_another_writer_overtakes_a_request(nodes, call):
+    """The one who loses leaves the answer alone."""
+    steps = {"open": lambda: talk.begin("other"), "mine": lambda: talk.append(talk.seq + 1, 0, "other")}
+    for word, step in steps.items():
+        talk = Talk(nodes, call, f"rival-{word}")
+        with proxied(nodes, call, fault_for=once(lambda *request: has_text(request[2], word), after(step))):
+            equal(talk.answer("mine"), ["Conflict", "answer_in_progress"], word)
+        equal(talk.states(), [("other", "open")], word)
 
-    def is_delete(_method, _target, body):
-        return "ranges" in body
+
+def test_what_arrives_within_a_clear_goes_too(nodes, call):
+    """A clear first asks what it would delete. Here a message comes between its two requests."""
+
+    def is_delete(_method, target, body):
+        return target.endswith("/deletes") and not body.get("dry_run")
 
     for method, arguments in ("clear", []), ("delete_since", ["2001-02-03"]):
         talk = Talk(nodes, call, f"within-{method}")
@@ -270,7 +331,7 @@ def test_an_answer_that_ends_within_a_clear_goes_too(nodes, call):
         with proxied(nodes, call, fault_for=once(is_delete, answer)):
             deleted = call(method, talk.channel, *arguments)
         equal((talk.payloads(), deleted["deleted_count"], deleted["already_deleted_count"]), ([], 2, 0), method)
-        equal(deleted["ranges"], [{"start_seq": talk.seq, "end_seq": talk.seq + 1}])
+        equal((deleted["ranges"], len(call("deletes", talk.channel))), ([{"start_seq": 1, "end_seq": 2}], 1))
 
     def refuse_and_ask(_forward):
         talk.send("new")
@@ -282,22 +343,8 @@ def test_an_answer_that_ends_within_a_clear_goes_too(nodes, call):
     equal(talk.payloads(), ["new"], "after a retry")
 
 
-def test_what_an_erasure_has_not_selected_is_erased_too(nodes, call):
-    """An erasure selects its messages first. Here the answer is stored before it removes them."""
-    talk = Talk(nodes, call, "missed")
-
-    def fault(forward):
-        reply = forward()
-        talk.delete(start_seq=talk.seq, end_seq=json.loads(reply[1])["message_seq"] - 1, erase=True)
-        return reply
-
-    with proxied(nodes, call, fault_for=once(is_answer, fault)):
-        equal(talk.answer("secret"), DELETED)
-    equal((talk.payloads(), [one["erase"] for one in call("deletes", talk.channel)]), ([], [True, True]))
-
-
 def a_writer_that_goes_on_after_the_certificate(nodes, drivers):
-    """It sends no text, also as a retry. Even a refused request would be on the disks.
+    """Its retry leaves no text and no name on the disks.
 
     A search reads all files of the nodes, so the clients share one before their erasures, and one after them."""
     talks = {call: Talk(nodes, call, "certified") for call in drivers}
@@ -309,6 +356,9 @@ def a_writer_that_goes_on_after_the_certificate(nodes, drivers):
 
     all_have_written = threading.Barrier(len(drivers), lambda: equal(set(found()), set(wanted), "before the erasure"))
 
+    def is_late(_method, _target, body):
+        return has_text(body, "late ")
+
     def write(_nodes, call):
         talk, secret = talks[call], texts[call]
 
@@ -319,10 +369,11 @@ def a_writer_that_goes_on_after_the_certificate(nodes, drivers):
                 retry(lambda: talk.node.ask("GET", path, expect=200), 120, "the erasure")
             return refusal(503, "no_leader")(None)
 
-        with proxied(nodes, call, fault_for=once(is_answer, refused_during_the_erasure)), talk.answering() as say:
+        with proxied(nodes, call, fault_for=once(is_late, refused_during_the_erasure)), talk.answering() as say:
             say(secret)
             talk.grows_to(secret)
             all_have_written.wait(2 * PATIENCE)
+            say(f"late {secret}")
         equal(talk.outcome, DELETED)
         equal(talk.answer(secret), DELETED)
         equal(call("channels", talk.channel), [])
@@ -344,7 +395,7 @@ def test_lost_replies_store_nothing_twice(nodes, call):
         for text in "a", "aa":
             say("a")
             talk.grows_to(text)
-    equal((talk.payloads(), talk.outcome["message_seq"]), (["why?", "aa"], talk.seq + 4))
+    equal((talk.states(), talk.outcome["message_seq"], talk.outcome["duplicate"]), ([("aa", None)], 2, False))
 
     talk, outage = Talk(nodes, call, "unknown"), []
 
@@ -352,75 +403,72 @@ def test_lost_replies_store_nothing_twice(nodes, call):
         outage.append(refusal(503, "no_leader", retry_after=3600))
         return lost(forward)
 
-    first = once(is_answer, begin_outage)
+    first = once(is_close, begin_outage)
     with proxied(nodes, call, fault_for=lambda *request: outage[0] if outage else first(*request)):
         equal(talk.answer("a")[0], "OutcomeUnknown")
     check(talk.answer("b")["duplicate"])
     equal(talk.follow(), ["a"])
 
 
-def test_pieces_last_as_long_as_their_writer(nodes, call):
-    talk, outage = Talk(nodes, call, "dies"), []
-    with proxied(nodes, call, fault_for=lambda *_: outage and outage[0]), talk.answering(ttl=6) as say:
+def test_an_answer_lasts_as_long_as_its_writer(nodes, call):
+    talk, outage, requests = Talk(nodes, call, "dies"), [], []
+    with proxied(nodes, call, requests, fault_for=lambda *_: outage and outage[0]), talk.answering(ttl=6) as say:
         say("a")
         talk.grows_to("a")
-        first = talk.pieces()[0]
-        wait_until(lambda: talk.pieces()[0] != first, PATIENCE, "a renewal while the source is silent")
-        equal([(one["payload"]["number"], one["payload"]["text"]) for one in talk.pieces()[:1]], [(0, "a")])
+        renewal = {"offset": 1, "text": ""}
+        wait_until(lambda: renewal in [body for *_, body in requests], PATIENCE, "a renewal while the source is silent")
         outage.append(refusal(503, "no_leader", retry_after=3600))  # nothing of the writer arrives any more
+        talk.has_ended()
     equal(talk.outcome[0], "Unavailable")
-    equal(talk.answer("b"), ["Conflict", "answer_in_progress"])
-    equal(talk.follow(), ["a", "gone"])
-    wait_until(lambda: talk.payloads() == ["why?"], PATIENCE, "the pieces expire")
+    equal(talk.follow()[-1], "gone")
     talk.answer("b")
     equal(talk.payloads(), ["why?", "b"])
 
 
 @also_in_a_browser
-def test_anyone_can_finish_an_answer(nodes, call):
+def test_anyone_can_stop_an_answer(nodes, call):
+    """With a send, or with a client. That ends a writer whose source is silent."""
     talk = Talk(nodes, call, "stopped")
     with talk.answering() as say:
         say("a")
         talk.grows_to("a")
         seq = talk.send("a, stopped", from_uid="bot", client_msg_no=f"answer-{talk.seq}")
-        say("b")
-    equal((talk.outcome["message_seq"], talk.payloads()), (seq, ["why?", "a, stopped"]))
+        talk.has_ended()
+    equal((talk.outcome["message_seq"], talk.outcome["duplicate"]), (seq, True))
+    equal(talk.states(), [("a, stopped", "stopped")])
+
+    talk = Talk(nodes, call, "stopping")
+    equal(call.error("stop_answer", talk.channel, talk.seq, from_uid="bot"), ["NotFound", "not_found"])
+    seq = talk.begin("a")
+    equal(talk.answer(FAIL), ["Conflict", "answer_in_progress"])
+    with proxied(nodes, call, fault_for=once(is_close, after(lambda: talk.append(seq, 1, "b")))):
+        for _ in range(2):
+            message = call("stop_answer", talk.channel, talk.seq, from_uid="bot")
+            equal((message["payload"], message["state"]), ("ab", "stopped"))
+    equal(talk.follow(), ["ab"])
+
+    seq = talk.begin("a", client_msg_no="late")
+    with proxied(nodes, call, fault_for=once(is_close, after(lambda: talk.append(seq, 1, "b", "close")))):
+        message = call("stop_answer", talk.channel, talk.seq, from_uid="bot", client_msg_no="late")
+    equal((message["payload"], message.get("state")), ("ab", None))
 
 
-def test_a_hold_keeps_the_pieces_but_they_end(nodes, call):
+def test_a_hold_keeps_an_abandoned_answer_but_it_ends(nodes, call):
     talk = Talk(nodes, call, "held")
-    call("set_retention", talk.channel, max_messages=100)
     talk.hold()
-    talk.send_piece(0, "dead", ttl=1)
-    call("shift_clock", -3600)
-    equal(talk.follow(wait=0, heartbeat=0.2)[-1], "gone")
+    talk.begin("dead", lease=1)
+    equal(talk.follow(wait=0)[-1], "gone")
     with talk.answering() as say:
-        say("a")
-        talk.grows_to("a")
-    call("shift_clock", 0)
-    equal((talk.follow(), call("pieces_in", talk.channel)), (["a"], [False, True, True, True, False]))
+        say("half")
+        talk.grows_to("half")
+        say(FAIL)
+    talk.answer("a")
+    equal((talk.follow(), talk.states()), (["a"], [("dead", "abandoned"), ("half", "abandoned"), ("a", None)]))
     talk.lift()
 
 
-def test_pieces_do_not_push_messages_out(nodes, call):
-    talk = Talk(nodes, call, "limited")
-    call("set_retention", talk.channel, max_messages=3)
-    with talk.answering() as say:
-        for count in 1, 2, 3:
-            say("a")
-            talk.grows_to("a" * count)
-        equal(len(talk.messages()), 2)
-    equal(talk.payloads(), ["why?", "aaa"])
-
-    talk = Talk(nodes, call, "edited")
-    seq = talk.send_piece(0, "a")
-    body = {"payload": talk.payloads()[-1] | {"text": "ab"}, "expected_version": 1}
-    steps = [lambda: talk.node.insist("PUT", f"{talk.path}/messages/{seq}", body), lambda: talk.delete(keep=0)]
-    equal(talk.follow_through(*steps), ["a", "ab", "gone"])
-
-
 def a_token_for_a_prefix(nodes, drivers):
-    """It is enough. Without the role `delete`, the answer is stored all the same, and the pieces are left to expire."""
+    """It is enough. Without the role `delete`, an answer that fails is left to its lease."""
 
     def test(node, call):
         try:
@@ -429,7 +477,8 @@ def a_token_for_a_prefix(nodes, drivers):
                 talk = Talk(types.SimpleNamespace(node=lambda _: node), call, name)
                 talk.answer("a")
                 equal(talk.follow(), ["a"])
-                equal([one["payload"]["number"] for one in talk.pieces()][:1], [0] * left, name)
+                equal(talk.answer(FAIL, client_msg_no="fails")[1], "model")
+                equal(talk.states(), [("a", None)] + [("", "open")] * left, name)
         finally:
             call.connect(nodes.servers())
 

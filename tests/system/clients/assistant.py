@@ -13,6 +13,7 @@ import pathlib
 import queue
 import re
 import secrets
+import select
 import shutil
 import signal
 import sys
@@ -64,6 +65,7 @@ class Model(http.server.BaseHTTPRequestHandler):
         ]
         self.send_response(200)
         self.end_headers()
+        call.connection = self.connection
         self.server.calls.put(call)
         with contextlib.suppress(OSError):
             while (word := call.get()) not in (END, FAIL):
@@ -148,8 +150,7 @@ class User:
         self.site.node.ask("PUT", f"/v1/admin/holds/{self.id}", body, expect=200)
 
     def has_messages(self, count, name="talk"):
-        """The pieces of an answer are deleted a moment after its end."""
-        wait_until(lambda: self.site.node.ask("GET", self.path(name)).json["message_count"] == count, PATIENCE, name)
+        equal(self.site.node.ask("GET", self.path(name)).json["message_count"], count, name)
 
     def talk(self):
         """Begins the conversation "talk", and returns its page."""
@@ -262,6 +263,18 @@ def test_an_answer_outlasts_its_server(site):
     thinking.put("at last")
     thinking.put(END)
     silent.shows("think", "at last")
+
+
+def test_a_stop_and_a_delete_reach_a_silent_model(site):
+    user = User(site)
+    for action in "stop", "delete":
+        user.ask("POST", f"/ask/{action}", "think")
+        call = site.say()
+        user.ask("POST", f"/{action}/{action}")
+        check(select.select([call.connection], [], [], PATIENCE)[0], "the request to the model is still open")
+        equal(call.connection.recv(1), b"")
+        call.put(END)
+    Page(user, "stop").shows("think", "[stopped]")
 
 
 def test_only_what_is_new_is_sent(site):
@@ -388,7 +401,7 @@ def test_imported_conversations(site):
 
 
 def test_a_legal_hold(site):
-    """The pieces of answers stay in their channel, and the conversation continues."""
+    """The conversation continues."""
     user = User(site)
     site.node.ask("PUT", "/v1/admin/holds/case", {"channel_prefix": f"{user.id}/held", "reason": "a test"}, expect=200)
     for name in "free", "held":
@@ -403,7 +416,7 @@ def test_a_legal_hold(site):
     user.has_messages(4, "free")
     user.ask("POST", "/delete/held", expect=423)
     report = user.erase()
-    check(report["state"] == "held" and report["deleted"] == 4 and report["held"] >= 4, report)
+    check(report["state"] == "held" and report["deleted"] == 4 and report["held"] == 4, report)
     equal(user.proof, None)
     equal({one["conversation"] for one in user.ask("GET", "/export").json["messages"]}, {"held"})
     user.ask("POST", "/ask/other", "three", expect=403)
@@ -467,7 +480,7 @@ def test_a_turn_is_deleted_while_an_answer_grows(site):
 
 def test_a_new_conversation_inherits_no_answer(site):
     user, port = User(site), free_port()
-    process = site.start(port, "import lethe.answers; lethe.answers.LOOK_PAUSE = 3600")
+    process = site.start(port, "import lethe.answers; lethe.answers.RENEW_PAUSE = 3600")
     user.ask("POST", "/ask/talk", "old", port=port)
     call = site.say("secret")
     Page(user).grows_to("secret")

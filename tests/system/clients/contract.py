@@ -13,6 +13,8 @@ OPERATOR_TAGS = {"health", "cluster", "admin", "wukongim"}  # but an application
 OTHER_FORMS = {
     "deleteMessage": "delete",
     "deleteMessageRange": "delete_range",
+    "appendMessage": "stream_answer",  # answers.py tests these two
+    "closeMessage": "stop_answer",
     "exportMessages": "export",
     "tailMessages": "tail",
     "followChanges": "feed",

@@ -79,7 +79,6 @@ export function driverOf(lethe) {
     trim: lethe.trim,
     shiftClock: (seconds) => void (Date.now = () => realNow() + 1000 * seconds),
     shown: async (channel) => lethe.messagesOf(await cache.get(channel)),
-    piecesIn: async (channel) => (await settle(client.history(channel))).map(lethe.isPiece),
 
     /** Returns the first items of a stream, with the code of each error in its place. null is the end. */
     async outcomes(method, ...values) {

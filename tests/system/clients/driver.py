@@ -7,6 +7,7 @@ loops     AsyncClient with an async cache and store, alternately in a lasting ev
 cancels   AsyncClient. During each call, other calls of the same client are cancelled at random moments.
 """
 import asyncio
+import concurrent.futures
 import contextlib
 import inspect
 import itertools
@@ -90,6 +91,7 @@ OBJECTS = {
     "$nan": [float("nan")],
     "$set": {"tags": {"secret"}},
 }
+SOURCES = concurrent.futures.ThreadPoolExecutor()
 
 
 def next_piece(url):
@@ -102,7 +104,8 @@ def next_piece(url):
 
 
 async def later_pieces(url):
-    while (piece := await asyncio.to_thread(next_piece, url)) is not None:
+    """The end of an event loop would wait for a thread of its own executor."""
+    while (piece := await asyncio.wrap_future(SOURCES.submit(next_piece, url))) is not None:
         yield piece
 
 
@@ -160,9 +163,6 @@ class Commands:
 
     def shown(self, channel):
         return lethe.messages_of(Cache().get(channel))
-
-    async def pieces_in(self, channel):
-        return [lethe.is_piece(one) for one in await settle(self.client.history(channel))]
 
     async def outcomes(self, method, *arguments, count, **options):
         """Returns the first items of a stream, with the code of each error in its place. None is the end."""

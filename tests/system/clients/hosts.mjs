@@ -164,7 +164,15 @@ const tests = {
     await aborted;
     assert.deepEqual(last, { event: "gone" });
 
-    await client.streamAnswer("9/aborted", seq, ["a", "b"], { ...ann, payload: (text) => ({ text }) });
+    const quiet = new AbortController();
+    const ending = { ...ann, clientMsgNo: "cut", signal: quiet.signal, payload: (text) => (quiet.abort(), text) };
+    await assert.rejects(client.streamAnswer("9/aborted", seq, ["half"], ending), { name: "AbortError" });
+    for await (last of client.followAnswer("9/aborted", seq, { ...ann, clientMsgNo: "cut", wait: 0 }));
+    assert.deepEqual(last, { event: "gone" });
+
+    let begun;
+    const options = { ...ann, payload: (text) => ({ text }), onBegin: (sent) => (begun = sent) };
+    assert.deepEqual(await client.streamAnswer("9/aborted", seq, ["a", "b"], options), begun);
     assert.deepEqual((await all(client.history("9/aborted"))).map((one) => one.payload), ["why?", { text: "ab" }]);
   },
 

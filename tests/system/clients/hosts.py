@@ -330,8 +330,17 @@ def test_an_answer_ends_with_its_task():
 
         with raises(lethe.Invalid):  # it would block the task that writes
             await client.stream_answer("9/cancelled", seq, ["a"], from_uid="ann")
-        await client.stream_answer("9/cancelled", seq, words(0), from_uid="ann", payload=lambda text: {"text": text})
+        options = {"from_uid": "ann", "payload": lambda text: {"text": text}}
+        await client.stream_answer("9/cancelled", seq, words(0), **options)
         assert [one["payload"] async for one in client.history("9/cancelled")] == ["why?", {"text": "a"}]
+
+        async def stop(sent):
+            closed[:] = [sent["message_seq"]]
+            await client.stop_answer("9/cancelled", seq, from_uid="ann", client_msg_no="stopped")
+
+        options |= {"client_msg_no": "stopped", "on_begin": stop}
+        sent = await client.stream_answer("9/cancelled", seq, words(LONG), **options)
+        assert (sent["duplicate"], closed) == (True, [sent["message_seq"], LONG])
         await client.close()
 
     asyncio.run(main())

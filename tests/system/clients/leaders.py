@@ -199,13 +199,6 @@ class Fronts:
         return [node for node, method, _ in self.seen if method == "OPTIONS"]
 
 
-class SilentModel(Handler):
-    """The source of an answer without text; see answers.py."""
-
-    def do_POST(self):
-        self.reply(200, b"null", {})
-
-
 def behind_fronts(test, choose=one_of_each_language):
     """Runs test(nodes, call, fronts, room) for the chosen clients. Node 2 leads the room, and node 3 leads slot 1."""
 
@@ -412,37 +405,6 @@ def test_a_leader_that_refuses(nodes, call, fronts, room):
 
     # A pause of the machine can outlast the time for which the node is avoided.
     wait_until(lambda: visits_with("unready") == [1], PATIENCE, "the node is avoided")
-
-
-@behind_fronts
-def test_an_answer_looks_again_after_a_failure_at_the_leader(nodes, call, fronts, room):
-    """Even a request that is refused would leave the text of a deleted conversation on the disks."""
-    path = f"/v1/channels/9/{urllib.parse.quote(room[2:], safe='')}"
-
-    def nodes_of_sends(deletes):
-        """The leader refuses each send. Returns where the first piece went, and the error of the call."""
-
-        def spoil(node, method, forward):
-            if method != "POST" or not fronts.current.target.endswith("/messages"):
-                return forward()
-            sends.append(node)
-            if node != 2:
-                return forward()
-            if deletes:
-                nodes.node(1).insist("POST", path + "/deletes", {"keep": 0}, expect=200)
-            return refusal(503, "busy")(forward)
-
-        seq, sends = call("send", room, "why?", from_uid="ann")["message_seq"], []
-        fronts.wait_direct(call, room, 2)
-        fronts.spoil, intact = spoil, fronts.spoil
-        with serving(SilentModel) as port:
-            error = call.error("stream_answer", room, seq, {"$pieces": f"http://127.0.0.1:{port}"}, from_uid="bot")
-        fronts.spoil = intact
-        return sends[:2], error
-
-    connect(nodes, call, fronts.addresses)
-    equal(nodes_of_sends(deletes=False), ([2, 1], None))
-    equal(nodes_of_sends(deletes=True), ([2], ["Conflict", "answer_deleted"]))
 
 
 @also_in_a_browser

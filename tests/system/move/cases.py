@@ -257,6 +257,32 @@ def test_compare_finds_each_difference_and_the_guide_mends_it(servers):
         chat.check_equal()
 
 
+def test_an_answer_grows_in_both_stores(servers):
+    """An open message is no difference, whether it then ends well, is stopped, or fails."""
+
+    def model(ending):
+        yield "Be"
+        wait_until(lambda: list(chat.lethe.history(chat.channel(1)))[-1]["payload"] == "Be", PATIENCE, "the text")
+        ((message_id,),) = other.execute("SELECT max(id) FROM messages")
+        chat.application["send"](other, chat.lethe, 1, "bob", "meanwhile")
+        chat.mover("compare")
+        chat.mover("move", "--room", "1")
+        if ending == "fails":
+            raise EOFError
+        if ending == "stops":
+            chat.application["stop"](other, chat.lethe, 1, 3, "bot", message_id)
+        yield "cause"
+
+    with small_chat(servers, rooms=[1], is_moved=True) as chat:
+        other = chat.connect()
+        for ending in "fails", "ends", "stops":
+            with contextlib.suppress(EOFError):
+                chat.do("answer", 1, 3, "bot", lambda: model(ending))
+        chat.mover("compare")
+        equal((chat.stores(), chat.check_equal()), ({1: "both"}, 8))
+        equal([body for _, sender, _, body in chat.in_lethe()[1] if sender == "bot"], ["Because", "Be"])
+
+
 def test_only_verified_copies_leave_with_an_old_channel(servers):
     with small_chat(servers, is_moved=True) as chat:
         chat.sql("ALTER TABLE lethe_seqs ADD CONSTRAINT fails CHECK (false) NOT VALID")

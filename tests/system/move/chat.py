@@ -23,7 +23,7 @@ except ImportError:
 
 MOVER = os.path.join(ROOT, "scripts", "move-rooms")
 TABLE, VIEW = blocks_of("move.md", "sql")
-(APPLICATION,) = blocks_of("move.md", "python")
+APPLICATION, ANSWERS = blocks_of("move.md", "python")
 numbers = itertools.count()
 
 
@@ -73,7 +73,7 @@ class Chat(contextlib.ExitStack):
     """A new database with the guide's table, for a `with` block. Its channels have a type of their own."""
 
     SCHEMA = TABLE + VIEW
-    CODE = APPLICATION
+    CODE = APPLICATION + ANSWERS
     # Ids and times have different orders, and many messages share a time. Some have no sender, or are deleted.
     FILL = r"""
         INSERT INTO messages (room, sender, sent_at, edited_at, deleted_at, body)

@@ -3,7 +3,6 @@
 from .blocking import Client
 from .client import AsyncClient
 from .copies import mark_read, mark_read_async, messages_of, trim, trim_async
-from .drafts import is_piece
 from .errors import (
     AlreadyDeleted,
     Conflict,
@@ -117,7 +116,6 @@ __all__ = [
     "Store",
     "Stream",
     "Unavailable",
-    "is_piece",
     "mark_read",
     "mark_read_async",
     "messages_of",

@@ -1,355 +1,151 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Writes a streamed answer. docs/reference/api.md describes how it is stored.
-
-The caller's thread or task only collects the text. Another one writes it, and so goes on while the source is silent.
-"""
-import asyncio
-import codecs
-import concurrent.futures
+"""Writes an answer as an open message, and stops one."""
 import contextlib
-import logging
-import threading
 import time
-from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Generator, Iterable
-from typing import NoReturn
+from collections.abc import AsyncIterable, Callable
 
 from . import writes
-from .drafts import PIECE_PREFIX, Draft
-from .errors import Conflict, Denied, Held, LetheError, NotFound, OutcomeUnknown, Unavailable, problem_of, require
+from .errors import Conflict, LetheError, NotFound, OutcomeUnknown, Unavailable, problem_of, require
+from .follow import Answer
 from .parameters import Members, whole
 from .payloads import Json, payload_members
+from .pieces import Pieces, Source
 from .shapes import Message, Payload, Sent
-from .streams import Pages
-from .transport import Attempts, Failed, Request, Transport
-from .waiting import BlockingWaiter, Pending, Stop, Stopped, finish
+from .transport import Attempts, Request, Write, logger
+from .waiting import BlockingWaiter, Stop, Stopped
 
-Pieces = Iterable[str] | AsyncIterable[str]
+OnBegin = Callable[[Sent], object]
 
-MAX_BYTES = 1 << 20  # of a payload
-PIECE_PAUSE = 0.1  # seconds; text that comes faster shares a piece
-LOOK_PAUSE = 1  # seconds between two looks at the channel while the source is silent
-EDIT_PAUSE = 0.5  # seconds between two edits. Each has the whole text, so a long text adds time at this rate:
-EDIT_BYTES_PER_SECOND = 50_000
-
-logger = logging.getLogger("lethe")
+FIRST_PAUSE = 0.1  # seconds before the first append. Each reply names the next pause
+RENEW_PAUSE = 1  # seconds between two appends while the source is silent. Their refusal is how a stop arrives
+LATE = ("client_msg_no_reused", "seq_deleted", "seq_not_found")  # of a begin that another request has overtaken
+DELETED = "answer_deleted", "the question or the answer was deleted, so the answer is not stored"
+IN_PROGRESS = "answer_in_progress", "another call is writing this answer"
 
 
-class LookAgain(Exception):
-    """An attempt has failed. The conversation may be gone before the next one."""
+async def post(answer: Answer, seq: int, verb: str, body: Members, key: str | None = None) -> Json:
+    request = Request("POST", f"{answer.path}/{seq}:{verb}", body, expect="length")
+    final = (404, 409, 410)  # after these, it does not matter whether an earlier attempt was applied
+    return await answer.net.write(request, Write(key, is_harmless_late=True, final_statuses=final))
 
 
-class Finished(Exception):
-    """Someone else has stored the answer."""
-
-    def __init__(self, message: Message) -> None:
-        self.sent = sent_of(message)
-
-
-class CheckedAttempts(Attempts):
-    async def failed(self, failure: Failed) -> None:
-        await super().failed(failure)
-        raise LookAgain
-
-    def failed_at_leader(self, failure: Failed, server: str) -> None:
-        super().failed_at_leader(failure, server)
-        raise LookAgain
-
-
-def sent_of(message: Message) -> Sent:
-    return {
-        "message_seq": message["message_seq"],
-        "message_id": message["message_id"],
-        "client_msg_no": message["client_msg_no"],
-        "timestamp": message["timestamp"],
-        "duplicate": True,
-    }
-
-
-def refuse_deleted() -> NoReturn:
-    detail = "the question or a piece of the answer was deleted, so the answer is not stored"
-    raise Conflict(problem_of("answer_deleted", detail))
-
-
-class Text:
-    """The text so far. A character can come in two halves; a half that stays alone becomes U+FFFD."""
-
-    def __init__(self) -> None:
-        self.parts: list[str] = []
-        self.size = 0
-        self.decoder = codecs.getincrementaldecoder("utf-16-le")("replace")
-
-    def add(self, piece: str, is_last: bool = False) -> None:
-        require(isinstance(piece, str), "each piece must be a string")
-        text = self.decoder.decode(piece.encode("utf-16-le", "surrogatepass"), is_last)
-        self.size += len(text.encode())
-        require(self.size <= MAX_BYTES, "the answer has more than 1 MiB", "too_large")
-        if text:
-            self.parts.append(text)
-
-
-class Writer:
-    def __init__(self, draft: Draft, ttl: int) -> None:
-        self.draft = draft
-        self.net: Transport = draft.net
-        self.ttl = whole("ttl", ttl, 3, 3600)
-        self.prefix = f"{PIECE_PREFIX}{writes.new_key()}-"
-        self.sends_count = 0
-        self.text = Text()
-        self.ended = Stop()  # the source has ended or failed
-        self.body: Members | None = None  # of the finished answer
-        self.etag = ""  # of the last state of the channel in which the answer could go on
-        self.seqs: list[int] = []  # of the pieces that make up the text
-        self.version = 1  # of the first of them
-        self.renewed_at = 0.0
-        self.is_counted = False  # retention limits the number or the size of the channel's messages
-
-    # Requests
-
-    async def look(self, pending_key: str = "") -> Message | None:
-        """Raises an error unless the answer may go on. Returns the message of a send whose reply was lost.
-
-        The ETag is read first. So a send with it succeeds only if all that was checked here still holds.
-        """
-        draft = self.draft
-        reply = await self.net.call(Request("GET", draft.path, expect="last_seq"), Attempts(self.net))
-        etag = reply.headers.get("etag", "").removeprefix("W/")
-        require(etag, "a streamed answer needs the header ETag, which a proxy hides")
-        if etag == self.etag:
-            return None
-
-        await draft.update()
-        if pending_key and (message := draft.find(pending_key)):
-            return message
-        if message := draft.find(draft.key):
-            raise Finished(message)
-
-        pieces = draft.pieces()
-        if not draft.has_question() or (self.seqs and self.seqs != [one["message_seq"] for one in pieces]):
-            refuse_deleted()
-        if not self.seqs and pieces and await draft.is_fresh(pieces[0]):
-            raise Conflict(problem_of("answer_in_progress", "another call is writing this answer"))
-        self.etag = etag
-        return None
-
-    async def write(self, request: Request, key: str = "") -> Json:
-        """Sends a message with this key, or else makes an edit.
-
-        Each attempt follows a look, because even a request that is refused leaves its text on the disks for a day.
-        """
-        attempts = CheckedAttempts(self.net, writes.send_write(key))
-        end = time.monotonic() + self.net.retry_for
-        while True:
-            try:
-                if message := await self.look(key):
-                    return sent_of(message)
-            except LetheError as error:
-                if attempts.is_unknown and not isinstance(error, Conflict):
-                    raise OutcomeUnknown(error.problem, key) from None
+async def stop(answer: Answer) -> Message:
+    await answer.load()
+    if answer.message and answer.message.get("state") == "open":
+        try:
+            await post(answer, answer.message["message_seq"], "close", {"state": "stopped"})
+        except LetheError as error:
+            if error.code != "message_closed":
                 raise
+        await answer.load()
+    if not answer.message:
+        raise NotFound(problem_of("not_found", "the answer has not begun, or was deleted"))
+    return answer.message
 
-            request.headers = {"If-Match": self.etag} if key else {}
-            try:
-                reply = await self.net.call(request, attempts)
-            except LookAgain:
-                continue
-            except LetheError as error:
-                if error.code == "client_msg_no_reused":  # someone else may just have stored the answer
-                    await self.look()
-                if error.code != "seq_mismatch":
-                    raise
-                if time.monotonic() >= end:
-                    raise Unavailable(problem_of("busy", "the channel changes too fast for an answer")) from None
-                continue
 
-            writes.check_stored([reply.value])
-            self.etag = reply.headers.get("etag", "").removeprefix("W/") if key else ""
-            return reply.value
-
-    async def send(self, body: Members) -> Sent:
-        request = Request("POST", self.draft.path + "/messages", body, expect="message_seq")
-        sent: Sent = await self.write(request, str(body["client_msg_no"]))
-        return sent
-
-    async def delete(self, seqs: list[int], erase: bool = False) -> None:
-        """Pieces that a legal hold or the token does not let us delete are left to their ttl."""
-        if seqs:
-            with contextlib.suppress(Held, Denied):
-                options: Members = {"dry_run": None, "erase": erase}
-                await writes.delete(self.net, self.draft.channel, {"seqs": seqs}, options, None)
-
-    # Pieces
-
-    def piece(self, number: int, text: str) -> Payload:
-        return {"answer": self.draft.key, "question_seq": self.draft.question_seq, "number": number, "text": text}
-
-    async def send_piece(self, number: int, text: str) -> None:
-        self.sends_count += 1
-        message = {"payload": self.piece(number, text), "from_uid": self.draft.from_uid, "ttl": self.ttl}
-        sent = await self.send(writes.message_body(message, f"{self.prefix}{self.sends_count}"))
-        self.seqs = [*self.seqs[:number], sent["message_seq"]]
-
-    async def renew(self, text: str) -> None:
-        """Replaces all pieces with one that has the whole text, before they expire."""
-        limits = await self.net.read(Request("GET", self.draft.path + "/retention", expect="in_force"))
-        self.is_counted = bool(limits["in_force"]["max_messages"] or limits["in_force"]["max_bytes"])
-        earlier, self.renewed_at = self.seqs, time.monotonic()
-        await self.send_piece(0, text)
-        self.version = 1
-        await self.delete(earlier)
-
-    async def extend(self, text: str, added: str) -> None:
-        """Where retention counts messages, each piece would push one of them out. So there a single piece grows."""
-        if self.is_counted and len(self.seqs) == 1:
-            body = payload_members(self.piece(0, text)) | {"expected_version": self.version}
-            request = Request("PUT", f"{self.draft.path}/messages/{self.seqs[0]}", body, expect="version")
-            try:
-                self.version = (await self.write(request))["version"]
-                return
-            except NotFound:
-                refuse_deleted()
-            except Held:  # it suspends retention too
-                pass
-        await self.send_piece(len(self.seqs), added)
-
-    async def write_pieces(self) -> None:
-        """Returns when the source has ended."""
-        written, active_at = 0, time.monotonic()
-        while True:
-            pause = EDIT_PAUSE + self.text.size / EDIT_BYTES_PER_SECOND if self.is_counted else PIECE_PAUSE
-            until_renewal = self.renewed_at + self.ttl / 3 - time.monotonic()
-            try:
-                await self.net.waiter.wait(self.ended, timeout=max(min(pause, until_renewal), 0))
-            except Stopped:
-                return
-
-            count, parts = len(self.text.parts), self.text.parts
-            if until_renewal <= pause:
-                await self.renew("".join(parts[:count]))
-            elif count > written:
-                await self.extend("".join(parts[:count]) if self.is_counted else "", "".join(parts[written:count]))
-            elif time.monotonic() >= active_at + LOOK_PAUSE:
-                await self.look()
-            else:
-                continue
-            written, active_at = count, time.monotonic()
-
-    async def clean_up(self, stored_seq: int | None = None) -> bool:
-        """Deletes what this call has written and must not stay. Returns whether that includes the stored answer.
-
-        A delete selects its messages a moment before it removes them, and so misses what we send in between. Only
-        messages that exist are deleted, because the request would write the name of a forgotten channel to disk.
-        """
-        draft = self.draft
-        await draft.update()
-        ours = [
-            one
-            for seq, one in draft.messages.items()
-            if one["client_msg_no"].startswith(self.prefix) or (seq == stored_seq and not draft.has_question())
-        ]
-        erase = bool(ours) and not draft.has_question() and await self.was_erased()
-        await self.delete([one["message_seq"] for one in ours], erase)
-        return stored_seq is not None and not draft.has_question()
-
-    async def was_erased(self) -> bool:
-        """Returns whether an erasure has removed the question."""
-        filters = {"since": f"-{self.ttl}s"}
-        pages: Pages[Json] = Pages(self.net, self.draft.path + "/deletes", "deletes", dict, None, filters)
-        while not pages.is_done:
-            for record in await pages.read(None):
-                ranges = record["ranges"] if record.get("erase") else []
-                if any(one["start_seq"] <= self.draft.question_seq <= one["end_seq"] for one in ranges):
-                    return True
-        return False
-
-    # The course of an answer
-
-    async def end(self, stored_seq: int | None = None) -> None:
+async def begin(answer: Answer, members: Members) -> Sent:
+    """Returns a `duplicate` if the answer is stored already. A name stays taken after the delete of its message."""
+    key, may_be_ours = answer.key, False
+    await answer.load()
+    while not (message := answer.message):
+        if answer.question_seq not in answer.seen:
+            raise Conflict(problem_of(*DELETED))
+        body = writes.message_body({"payload": "", "from_uid": answer.from_uid, "state": "open", **members}, key)
+        request = Request("POST", answer.path, body | {"question_seq": answer.question_seq}, expect="message_seq")
+        attempts = Attempts(answer.net, writes.send_write(key))
         try:
-            is_deleted = await self.clean_up(stored_seq)
-        except LetheError as error:  # it must not hide the outcome of the answer
-            logger.info("the pieces of an answer are left to expire, after %s", error.code)
-            return
-        if is_deleted:
-            refuse_deleted()
-
-    async def run(self, step: Awaitable[None]) -> None:
-        """Runs a step that writes pieces. After its failure, no answer is stored, and the pieces are deleted."""
-        try:
-            await step
-        except (Unavailable, OutcomeUnknown) as error:  # a request to delete them would fail too
-            raise Unavailable(error.problem) from None
-        except (Exception, asyncio.CancelledError):
-            await self.end()
+            sent: Sent = (await answer.net.call(request, attempts)).value
+        except LetheError as error:
+            if error.code in LATE:
+                await answer.load()
+                if answer.message or answer.question_seq not in answer.seen:
+                    continue
+            if isinstance(error, OutcomeUnknown):  # at most an empty message is left to its lease
+                raise Unavailable(error.problem) from None
             raise
+        if not sent["duplicate"]:
+            return sent
 
-    async def complete(self) -> Sent | None:
-        """Returns None if the source has failed."""
-        await self.run(self.write_pieces())
-        try:
-            sent = await self.send(self.body) if self.body else None
-        except Exception:
-            await self.end()
-            raise
-        await self.end(sent["message_seq"] if sent else None)
-        return sent
+        may_be_ours = attempts.is_unknown  # if it is not, one of the two writers gets "offset_mismatch"
+        if not sent.get("is_deleted"):
+            await answer.load()
+        if not answer.message and not answer.later_key:
+            require(sent["message_seq"] > answer.question_seq, "the name is taken", "client_msg_no_reused")
+            writes.check_stored([sent | {"is_deleted": True}])
+        key = f"{answer.later_key}{sent['message_seq']}"
 
-
-def in_background(writer: Writer) -> Pending:
-    if not isinstance(writer.net.waiter, BlockingWaiter):
-        return asyncio.ensure_future(writer.complete())
-    future: concurrent.futures.Future[Sent | None] = concurrent.futures.Future()
-
-    def work() -> None:
-        try:
-            future.set_result(finish(writer.complete()))
-        except Exception as error:
-            future.set_exception(error)
-
-    threading.Thread(target=work, name="lethe-answer", daemon=True).start()
-    return future
-
-
-async def collect(pieces: Pieces, text: Text, writing: Pending) -> None:
-    """Takes pieces until they end, or until nothing more can be written."""
-    if isinstance(pieces, AsyncIterable):
-        async for piece in pieces:
-            if writing.done():
-                return
-            text.add(piece)
-    else:
-        for piece in pieces:
-            if writing.done():
-                return
-            text.add(piece)
-    text.add("", is_last=True)
-
-
-async def write_answer(writer: Writer, pieces: Pieces, payload: Callable[[str], Payload]) -> Sent:
-    await writer.run(writer.renew(""))
-    writing = in_background(writer)
-    try:
-        await collect(pieces, writer.text, writing)
-        if not writing.done():
-            message = {"payload": payload("".join(writer.text.parts)), "from_uid": writer.draft.from_uid}
-            writer.body = writes.message_body(message, writer.draft.key)
-    finally:
-        writer.ended.set()
-        await writer.net.waiter.wait(None, writing)
-        writing.exception()  # an error of the source comes first, and asyncio must not log this one
-    sent: Sent = writing.result()
+    is_open = message.get("state") == "open"
+    if is_open and (message["payload"] or not may_be_ours):
+        raise Conflict(problem_of(*IN_PROGRESS))
+    found: Json = {name: value for name, value in message.items() if name in Sent.__annotations__}
+    sent = found | {"duplicate": not is_open}
     return sent
 
 
-async def stream(draft: Draft, pieces: Pieces, payload: Callable[[str], Payload], ttl: int) -> Sent:
-    is_async = not isinstance(draft.net.waiter, BlockingWaiter)
-    is_right = isinstance(pieces, AsyncIterable) if is_async else not isinstance(pieces, AsyncIterable)
-    require(is_right, "'pieces' must be an iterable for Client, and an async iterable for AsyncClient")
-    try:
-        return await write_answer(Writer(draft, ttl), pieces, payload)
-    except Finished as finished:
-        return finished.sent
-    finally:  # a generator then ends its request to the model
-        if isinstance(pieces, AsyncGenerator):
-            await pieces.aclose()
-        elif isinstance(pieces, Generator):
-            pieces.close()
+class Writer:
+    def __init__(self, answer: Answer, pieces: Pieces, lease: int) -> None:
+        is_right = isinstance(pieces, AsyncIterable) != isinstance(answer.net.waiter, BlockingWaiter)
+        require(is_right, "'pieces' must be an iterable for Client, and an async iterable for AsyncClient")
+        self.answer, self.waiter, self.lease = answer, answer.net.waiter, whole("ttl", lease, 1)
+        self.source, self.has_read = Source(pieces), False
+        self.seq = self.offset = 0  # of the message while we can still write it, and its confirmed bytes
+
+    async def post(self, verb: str, body: Members, key: str | None = None) -> Json:
+        """key: of a request that stores the answer. After the failure of any other, it is certainly not stored."""
+        try:
+            return await post(self.answer, self.seq, verb, {"offset": self.offset} | body, key)
+        except (Conflict, NotFound, Unavailable, OutcomeUnknown) as error:
+            self.seq = 0
+            if isinstance(error, NotFound) or error.problem.get("state") == "abandoned":
+                raise Conflict(problem_of(*DELETED)) from None
+            if error.code == "offset_mismatch":
+                raise Conflict(problem_of(*IN_PROGRESS)) from None
+            if isinstance(error, OutcomeUnknown) and not key:
+                raise Unavailable(error.problem) from None
+            raise
+
+    async def append_all(self) -> None:
+        """Returns when the source has ended, or raises its error."""
+        silence = min(RENEW_PAUSE, self.lease / 3)
+        pause, written_at, ended = FIRST_PAUSE, time.monotonic(), Stop()
+        self.has_read = True
+        async with self.waiter.running(self.source.read) as reading:
+            reading.add_done_callback(lambda _: ended.set())
+            with contextlib.suppress(Stopped):
+                while True:
+                    await self.waiter.wait(ended, timeout=min(pause, silence))
+                    added = self.source.text[self.offset :]
+                    if added or time.monotonic() + pause >= written_at + silence:
+                        written_at = time.monotonic()
+                        pause = (await self.post("append", {"text": added.decode()}))["pause_ms"] / 1000
+                        self.offset += len(added)
+            reading.result()
+
+    async def write(self, members: Members, payload: Callable[[str], Payload], on_begin: OnBegin | None) -> Sent:
+        try:
+            sent = await begin(self.answer, members | {"lease": self.lease})
+            if sent["duplicate"]:
+                return sent
+            self.seq = sent["message_seq"]
+            if on_begin:
+                await self.waiter.result_of(on_begin(sent))
+            await self.append_all()
+
+            final = payload(text := self.source.text.decode())
+            rest: Members = {"text": self.source.text[self.offset :].decode()}
+            await self.post("close", rest if final == text else payload_members(final), sent["client_msg_no"])
+            return sent
+        except BaseException as error:
+            self.source.is_wanted = False
+            if isinstance(error, Conflict) and error.code == "message_closed" and not self.seq:  # a stop
+                sent["duplicate"] = True
+                return sent
+            try:
+                if self.seq:
+                    await post(self.answer, self.seq, "close", {"state": "abandoned"})
+            except LetheError as failure:  # it must not hide the cause
+                logger.info("an answer is left to its lease, after %s", failure.code)
+            raise
+        finally:
+            if not self.has_read:
+                await self.source.close()

@@ -79,6 +79,7 @@ class Client:
     channels = iterating(AsyncClient.channels)
     tail = iterating(AsyncClient.tail)
     stream_answer = blocking(AsyncClient.stream_answer)
+    stop_answer = blocking(AsyncClient.stop_answer)
     follow_answer = iterating(AsyncClient.follow_answer)
     sync = blocking(AsyncClient.sync)
     watch = iterating(AsyncClient.watch)

@@ -9,9 +9,9 @@ import httpx
 
 from . import answers, writes
 from .connections import Pool
-from .drafts import Draft, Follower
 from .errors import Unavailable, problem_of, require
 from .feed import Feed
+from .follow import Answer, Follower
 from .parameters import (
     Duration,
     Members,
@@ -34,6 +34,7 @@ from .parameters import (
     with_name,
 )
 from .payloads import Json, message_of, payload_members
+from .pieces import Pieces
 from .shapes import (
     AddressedMessage,
     AnswerEvent,
@@ -308,25 +309,39 @@ class AsyncClient:
         self,
         channel: str,
         question_seq: int,
-        pieces: answers.Pieces,
+        pieces: Pieces,
         *,
         from_uid: str,
         client_msg_no: str | None = None,
         payload: Callable[[str], Payload] = str,
         ttl: int = 60,
+        timestamp: Time | None = None,
+        on_begin: answers.OnBegin | None = None,
     ) -> Sent:
-        """Shows the pieces of a text to `follow_answer` as they come, and then stores the text as one message.
+        """Writes an answer: one message that is open, and grows with the pieces of a text, until they end.
 
-        pieces: strings, from an iterable for Client and an async iterable for AsyncClient. If it raises an error,
-            nothing is stored. A generator is closed at the end.
-        client_msg_no: names the answer; by default "answer-SEQ". If that is stored, it is returned as a `duplicate`.
-        payload: makes the payload of the message from the whole text.
-        ttl: the pieces expire this many seconds after their writer has died.
+        pieces: strings, from an iterable for Client and an async iterable for AsyncClient. Another thread or task
+            reads it. If it raises an error, the answer is deleted. A generator is closed at the end.
+        client_msg_no: names the answer; by default "answer-SEQ". If that is stored, or is stopped meanwhile, it is
+            returned as a `duplicate`.
+        payload: makes the final payload from the whole text.
+        ttl: the answer is deleted this many seconds after its writer has died.
+        timestamp: as in send.
+        on_begin: gets the Sent of the open message, before the first piece is taken.
 
-        Raises Conflict if the question or a piece is deleted meanwhile, or if another call is writing this answer.
+        Raises Conflict if the question or the answer is deleted meanwhile, or if another call is writing this answer.
         """
-        draft = Draft(self._net, channel, question_seq, from_uid, client_msg_no)
-        return await answers.stream(draft, pieces, payload, ttl)
+        answer = Answer(self._net, channel, question_seq, from_uid, client_msg_no)
+        return await answers.Writer(answer, pieces, ttl).write({"timestamp": timestamp}, payload, on_begin)
+
+    async def stop_answer(
+        self, channel: str, question_seq: int, *, from_uid: str, client_msg_no: str | None = None
+    ) -> Message:
+        """Ends the `stream_answer` with these arguments, in any process, and returns the answer with its text so far.
+
+        An answer that has ended stays as it is. Raises NotFound if it has not begun, or was deleted.
+        """
+        return await answers.stop(Answer(self._net, channel, question_seq, from_uid, client_msg_no))
 
     def follow_answer(
         self,
@@ -344,7 +359,8 @@ class AsyncClient:
         wait: an answer that has not begun after this many seconds is "gone".
         heartbeat: after this many quiet seconds, the text comes again.
         """
-        return self._stream(Follower(Draft(self._net, channel, question_seq, from_uid, client_msg_no), wait, heartbeat))
+        answer = Answer(self._net, channel, question_seq, from_uid, client_msg_no)
+        return self._stream(Follower(answer, wait, heartbeat))
 
     # Copies
 

@@ -41,9 +41,15 @@ def is_expired(message: CopiedMessage) -> bool:
     return "expires_at" in message and message["expires_at"] <= time.time() * 1000
 
 
+def progress(message: CopiedMessage) -> tuple[int, bool, int]:
+    """Grows with each change of a message. An open one grows and closes without a new version."""
+    is_open = message.get("state") == "open"
+    return message["version"], not is_open, len(message["payload"]) if is_open else 0
+
+
 def summary(copy: Copy) -> object:
     """Differs between two copies that look different to a reader."""
-    versions = [(one["message_id"], one["version"], is_expired(one)) for one in copy["messages"]]
+    versions = [(one["message_id"], progress(one), is_expired(one)) for one in copy["messages"]]
     return copy["unread_count"], copy["unread_is_lower_bound"], versions
 
 
@@ -121,7 +127,7 @@ def with_change(copy: Copy, change: Json) -> Copy:
     messages = []
     for one in without_ranges(copy["messages"], change["deleted"]):
         edit = edited.get(one["message_seq"], one)
-        messages.append(edit if edit["version"] > one["version"] else one)  # a page can be newer than this reply
+        messages.append(edit if progress(edit) > progress(one) else one)  # a page can be newer than this reply
     # After a wrong clock, a sync goes back to the messages that it has left out.
     by_seq = {one["message_seq"]: one for one in [*messages, *map(copied, change["messages"])]}
     messages = [by_seq[seq] for seq in sorted(by_seq) if seq >= copy["first_seq"]]

@@ -38,6 +38,8 @@ class Message(TypedDict):
     version: int  # 1 until the first edit
     edited_at: NotRequired[int]
     expires_at: NotRequired[int]
+    state: NotRequired[Literal["open", "stopped", "abandoned"]]  # of an answer that is not complete
+    question_seq: NotRequired[int]  # of an answer
     topic: NotRequired[str]  # this and the next two come from the route of WuKongIM
     setting: NotRequired[int]
     header: NotRequired[dict[str, int]]

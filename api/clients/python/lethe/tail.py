@@ -3,7 +3,8 @@
 
 The server has one position for a whole reply. An event inside a reply gets the position before the reply, with a note
 of what the caller has received since: POSITION~SEQ~CHECKSUM. A tail that starts there skips the messages up to SEQ,
-and the deletes and edits that have this checksum.
+and the deletes and edits that have this checksum. If it has received open messages, ~OPEN follows, with the first seq:
+those from there on may have changed without a new version.
 """
 import dataclasses
 import re
@@ -26,17 +27,19 @@ class Place:
     position: str = ""  # of the server; empty: the start of the channel
     seq: int = 0
     checksum: int = 0
+    open_seq: int = 0
 
     @staticmethod
     def parse(text: str) -> "Place":
-        found = re.fullmatch(r"([\w-]*)(?:~([0-9]{1,19})~([0-9]{1,10}))?", str(text), re.ASCII)
+        found = re.fullmatch(r"([\w-]*)(?:~([0-9]{1,19})~([0-9]{1,10})(?:~([0-9]{1,19}))?)?", str(text), re.ASCII)
         require(found, "'position' must be that of an event, a copy or a history", "bad_position")
         assert found
-        return Place(found[1], int(found[2] or 0), int(found[3] or 0))
+        return Place(found[1], int(found[2] or 0), int(found[3] or 0), int(found[4] or 0))
 
     def __str__(self) -> str:
         is_plain = self.position and not self.seq and not self.checksum
-        return self.position if is_plain else f"{self.position}~{self.seq}~{self.checksum}"
+        end = f"~{self.open_seq}" if self.open_seq else ""
+        return self.position if is_plain else f"{self.position}~{self.seq}~{self.checksum}{end}"
 
 
 def updates_of(change: Json, place: Place) -> list[tuple[Json, int]]:
@@ -45,9 +48,11 @@ def updates_of(change: Json, place: Place) -> list[tuple[Json, int]]:
     if ranges := change["deleted"]:
         summary = ",".join(f"{gone['start_seq']}-{gone['end_seq']}" for gone in ranges)
         updates.append(({"event": "delete", "ranges": ranges}, summary))
-    received = [one for one in change["messages"] if one["message_seq"] <= place.seq and "version" in one]
-    for one in change["edited"] + received:
-        updates.append(({"event": "edit", "message": message_of(one)}, f"{one['message_seq']}.{one['version']}"))
+    received = [one for one in change["messages"] if one["message_seq"] <= place.seq]
+    changed = [one for one in received if "version" in one or 0 < place.open_seq <= one["message_seq"]]
+    for one in map(message_of, change["edited"] + changed):
+        length = f".{len(one['payload'].encode())}" if one.get("state") == "open" else ""
+        updates.append(({"event": "edit", "message": one}, f"{one['message_seq']}.{one['version']}{length}"))
     checksum = 0
     with_checksums = []
     for event, summary in updates:
@@ -60,16 +65,18 @@ def events_of(change: Json, place: Place) -> tuple[list[Json], Place]:
     """Returns the events of a reply that the caller has not received, and the place after them."""
     events = []
     for event, checksum in updates_of(change, place):
-        events.append({**event, "position": str(Place(place.position, place.seq, checksum))})
+        events.append({**event, "position": str(Place(place.position, place.seq, checksum, place.open_seq))})
         if checksum == place.checksum:
             events.clear()
     last_checksum = Place.parse(events[-1]["position"]).checksum if events else place.checksum
+    open_seq = place.open_seq
     for one in change["messages"]:
         if one["message_seq"] > place.seq:
-            inside = Place(place.position, one["message_seq"], last_checksum)
+            open_seq = open_seq or (one["message_seq"] if one.get("state") == "open" else 0)
+            inside = Place(place.position, one["message_seq"], last_checksum, open_seq)
             events.append({"event": "message", "message": message_of(one), "position": str(inside)})
     has_passed_seq = any(one["message_seq"] >= place.seq for one in change["messages"])
-    after = Place(change["position"], 0 if has_passed_seq else place.seq)
+    after = Place(change["position"]) if has_passed_seq else Place(change["position"], place.seq, 0, place.open_seq)
     if events:
         events[-1]["position"] = str(after)
     return events, after
@@ -88,8 +95,9 @@ class Tail(Source[Event]):
         self.place = Place.parse(position) if position else None
         self.heartbeat = seconds("heartbeat", heartbeat, 0.001)
 
-    async def read(self, stop: Stop) -> list[Event]:
-        end = time.monotonic() + self.heartbeat
+    async def read(self, stop: Stop, end: float | None = None) -> list[Event]:
+        """end: when a heartbeat is due."""
+        end = time.monotonic() + self.heartbeat if end is None else end
         if not (self.place and self.place.position) and (events := await self.begin(stop)):
             return events
         attempts = Attempts(self.net, stop=stop)

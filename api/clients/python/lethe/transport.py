@@ -99,6 +99,7 @@ class Request:
     wait: float = 0  # seconds for which the node should wait for a change
     silence: float = 0  # seconds for which the node may be silent, in addition to `wait` and the timeout
     is_last_line: Callable[[Json, int], bool] | None = None  # the reply is lines of JSON; see Lines
+    retry_body: object = None  # replaces the body after the first attempt
 
 
 @dataclasses.dataclass
@@ -259,6 +260,8 @@ class Transport:
                     self.node = self.leaders.after(node)
                 raise
             node, watch = attempts.node, None
+            if request.retry_body is not None:
+                content = to_json(request.retry_body).encode()
 
     async def first_node(self, request: Request, attempts: Attempts) -> tuple[int, Watch | None]:
         """Only an attempt that is watched follows a hint. A request that may wait is not watched, because the Watch

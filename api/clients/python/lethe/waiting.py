@@ -7,6 +7,7 @@ run it without an event loop.
 import asyncio
 import concurrent.futures
 import contextlib
+import contextvars
 import inspect
 import os
 import threading
@@ -100,6 +101,16 @@ class Waiter:
         return await awaitable
 
     @contextlib.asynccontextmanager
+    async def running(self, work: Callable[[], Awaitable[None]]) -> AsyncIterator[Pending]:
+        """Runs `work` beside the block, whose end cancels it."""
+        task = asyncio.ensure_future(work())
+        try:
+            yield task
+        finally:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+
+    @contextlib.asynccontextmanager
     async def turn(self, *key: Hashable, stop: Stop | None = None) -> AsyncIterator[None]:
         """A lock for each key, which all threads and event loops of a process share."""
         key = (os.getpid(), *key)  # a child does not wait for the threads of its parent
@@ -127,8 +138,22 @@ class BlockingWaiter(Waiter):
     async def complete(self, awaitable: Awaitable[T]) -> T:
         if inspect.iscoroutine(awaitable):
             awaitable.close()
-        detail = "a cache or a store with async methods needs AsyncClient, mark_read_async or trim_async"
+        detail = "an async method or callback needs AsyncClient, mark_read_async or trim_async"
         raise Invalid(problem_of("bad_parameter", detail))
+
+    @contextlib.asynccontextmanager
+    async def running(self, work: Callable[[], Awaitable[None]]) -> AsyncIterator[Pending]:
+        """A thread cannot be cancelled, so it can outlast the block."""
+        future: concurrent.futures.Future[None] = concurrent.futures.Future()
+
+        def run() -> None:
+            try:
+                future.set_result(finish(work()))
+            except BaseException as error:
+                future.set_exception(error)
+
+        threading.Thread(target=contextvars.copy_context().run, args=(run,), name="lethe", daemon=True).start()
+        yield future
 
 
 def finish(call: Awaitable[T]) -> T:

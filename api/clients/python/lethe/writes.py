@@ -19,7 +19,7 @@ from .errors import (
 )
 from .parameters import Members, channel_members, duration_of, given, milliseconds_of, path_of, segment
 from .payloads import Json, payload_members, to_json
-from .shapes import Deleted, Erasure, SeqRange, StartedJob
+from .shapes import Deleted, Erasure, StartedJob
 from .transport import MAX_WAIT, MAYBE_APPLIED, SCAN_TIME, Attempts, Failed, Request, Transport, Write
 
 PAUSE = 0.2  # seconds before a node is asked again to wait
@@ -108,29 +108,16 @@ async def delete(net: Transport, channel: str, selection: Members, options: Memb
         deleted = await net.read(request)
         deleted["dry_run"] = False
         if ranges := deleted["ranges"]:
-            attempts = Attempts(net, write)
-            deleted = await delete_ranges(request, options, ranges, attempts)
-
-            # What arrived after the dry run, such as the end of a streamed answer, must not outlive the rest.
-            is_open = selection.get("keep") == 0 or selection.keys() == {"since"}
-            if is_open and not if_match and not attempts.is_retry and deleted["last_seq"] > ranges[-1]["end_seq"]:
-                ranges = [{"start_seq": ranges[0]["start_seq"], "end_seq": deleted["last_seq"]}]
-                whole = await delete_ranges(request, options, ranges, Attempts(net, write))
-                if whole["delete_id"]:
-                    whole["deleted_count"] += deleted["deleted_count"]
-                    whole["already_deleted_count"] -= deleted["deleted_count"]
-                    deleted = whole
-    return deleted
-
-
-async def delete_ranges(request: Request, options: Members, ranges: list[SeqRange], attempts: Attempts) -> Deleted:
-    """With `clamp`, it also succeeds if the channel was forgotten meanwhile."""
-    request.body = given(options | {"ranges": ranges, "clamp": True})
-    try:
-        deleted: Deleted = (await attempts.transport.call(request, attempts)).value
-    except OutcomeUnknown as error:
-        error.problem["ranges"] = ranges
-        raise
+            # With `clamp`, it also succeeds if the channel was forgotten meanwhile.
+            request.body = request.retry_body = given(options | {"ranges": ranges, "clamp": True})
+            if not if_match and (selection.get("keep") == 0 or selection.keys() == {"since"}):
+                # Only the node can find the end so that no conditional send survives.
+                request.body, write = given(selection | options), Write()
+            try:
+                deleted = await net.write(request, write)
+            except OutcomeUnknown as error:
+                error.problem["ranges"] = ranges
+                raise
     return deleted
 
 

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // The methods of the client.
-import { type Pieces, streamAnswer } from "./answers.js";
+import { type Pieces, stopAnswer, streamAnswer } from "./answers.js";
 import { MAX_NEWEST } from "./copies.js";
-import { Draft, Follower } from "./drafts.js";
 import { demand } from "./errors.js";
 import { Feed } from "./feed.js";
+import { Answer, Follower } from "./follow.js";
 import type {
   AddressedMessage,
+  AnswerOptions,
   BatchOptions,
   CallOptions,
   CertificateOptions,
@@ -269,10 +270,10 @@ export class Client {
   // Streamed answers
 
   /**
-   * Shows the pieces of a text to `followAnswer` as they come, and then stores the text as one message.
+   * Writes an answer: one message that is open, and grows with the pieces of a text, until they end.
    *
-   * If `pieces` throws, or the signal aborts, nothing is stored. Throws Conflict if the question or a piece is deleted
-   * meanwhile, or if another call is writing this answer.
+   * If `pieces` throws, or the signal aborts, the answer is deleted. If it is stopped, it is returned as a `duplicate`.
+   * Throws Conflict if the question or the answer is deleted meanwhile, or if another call is writing this answer.
    */
   async streamAnswer(
     channel: string,
@@ -280,8 +281,17 @@ export class Client {
     pieces: Pieces,
     options: StreamAnswerOptions,
   ): Promise<Sent> {
-    only(options, ["fromUid", "clientMsgNo", "payload", "ttl"]);
-    return streamAnswer(new Draft(this.net(), channel, questionSeq, options), pieces, options);
+    only(options, ["fromUid", "clientMsgNo", "payload", "ttl", "timestamp", "onBegin"]);
+    return streamAnswer(new Answer(this.net(), channel, questionSeq, options), pieces, options);
+  }
+
+  /**
+   * Ends the `streamAnswer` with these arguments, in any process, and returns the answer with its text so far.
+   * An answer that has ended stays as it is. Throws NotFound if it has not begun, or was deleted.
+   */
+  async stopAnswer(channel: string, questionSeq: number, options: AnswerOptions): Promise<Message> {
+    only(options, ["fromUid", "clientMsgNo"]);
+    return stopAnswer(new Answer(this.net(), channel, questionSeq, options));
   }
 
   /**
@@ -290,8 +300,8 @@ export class Client {
    */
   followAnswer(channel: string, questionSeq: number, options: FollowAnswerOptions): Stream<AnswerEvent> {
     only(options, ["fromUid", "clientMsgNo", "wait", "heartbeat"]);
-    const draft = new Draft(this.net(), channel, questionSeq, options);
-    return streamOf(new Follower(draft, this.poller(), options), options.signal);
+    const answer = new Answer(this.net(), channel, questionSeq, options);
+    return streamOf(new Follower(answer, this.poller(), options), options.signal);
   }
 
   // Copies

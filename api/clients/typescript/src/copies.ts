@@ -31,9 +31,14 @@ function isExpired(message: CopiedMessage): boolean {
   return (message.expires_at ?? Infinity) <= Date.now();
 }
 
+/** Of one version: an open message grows and closes without a new one. */
+function progress(message: CopiedMessage): number {
+  return message.state === "open" ? message.payload.length : Infinity;
+}
+
 /** Differs between two copies that look different to a reader. */
 export function summary(copy: Copy): string {
-  const versions = copy.messages.map((one) => `${one.message_id}.${one.version}.${isExpired(one)}`);
+  const versions = copy.messages.map((one) => `${one.message_id}.${one.version}.${progress(one)}.${isExpired(one)}`);
   return [copy.unread_count, copy.unread_is_lower_bound, ...versions].join(" ");
 }
 
@@ -100,7 +105,8 @@ export function withChange(copy: Copy, change: Json): Copy {
   const edited = new Map<number, CopiedMessage>(change.edited.map((one: Json) => [one.message_seq, copied(one)]));
   const kept = withoutRanges(copy.messages, change.deleted).map((one) => {
     const edit = edited.get(one.message_seq) ?? one;
-    return edit.version > one.version ? edit : one; // a page can be newer than this reply
+    const isNewer = edit.version === one.version ? progress(edit) > progress(one) : edit.version > one.version;
+    return isNewer ? edit : one; // a page can be newer than this reply
   });
   // After a wrong clock, a sync goes back to the messages that it has left out.
   const bySeq = new Map(kept.concat(change.messages.map(copied)).map((one) => [one.message_seq, one]));

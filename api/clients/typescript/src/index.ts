@@ -2,7 +2,6 @@
 // A client for Lethe, for every runtime that has `fetch`.
 export { Client } from "./client.js";
 export { markRead, messagesOf, trim } from "./copies.js";
-export { isPiece } from "./drafts.js";
 export {
   AlreadyDeleted,
   Conflict,

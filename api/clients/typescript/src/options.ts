@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // What the client takes. Durations are in milliseconds. An unknown option is an error.
+import type { Sent } from "./shapes.js";
 
 export interface ClientOptions {
   token?: string;
@@ -163,10 +164,14 @@ export interface AnswerOptions extends CallOptions {
 }
 
 export interface StreamAnswerOptions extends AnswerOptions {
-  /** Makes the payload of the message from the whole text. Default: the text itself. */
+  /** Makes the final payload from the whole text. Default: the text itself. */
   payload?: (text: string) => unknown;
-  /** The pieces expire this long after their writer has died, in whole seconds. Default: 60,000. */
+  /** The answer is deleted this long after its writer has died, in whole seconds. Default: 60,000. */
   ttl?: number;
+  /** As in `send`. */
+  timestamp?: NewMessage["timestamp"];
+  /** Gets the open message, before the first piece is taken. */
+  onBegin?: (sent: Sent) => unknown;
 }
 
 export interface FollowAnswerOptions extends AnswerOptions {

@@ -37,6 +37,10 @@ export interface Message {
   version: number;
   edited_at?: number;
   expires_at?: number;
+  /** Of an answer that is not complete. */
+  state?: "open" | "stopped" | "abandoned";
+  /** Of an answer. */
+  question_seq?: number;
   /** This and the next two come from the route of WuKongIM. */
   topic?: string;
   setting?: number;

@@ -3,7 +3,8 @@
 //
 // The server has one position for a whole reply. An event inside a reply gets the position before the reply, with a
 // note of what the caller has received since: POSITION~SEQ~CHECKSUM. A tail that starts there skips the messages up to
-// SEQ, and the deletes and edits that have this checksum.
+// SEQ, and the deletes and edits that have this checksum. If it has received open messages, ~OPEN follows, with the
+// first seq: those from there on may have changed without a new version.
 import { demand, errorOf } from "./errors.js";
 import type { TailOptions } from "./options.js";
 import { channelMembers, milliseconds, pathOf, whole } from "./parameters.js";
@@ -16,17 +17,18 @@ import { type Signal, now, sleep } from "./waiting.js";
 
 class Place {
   /** position: of the server; empty: the start of the channel. */
-  constructor(readonly position = "", readonly seq = 0, readonly checksum = 0) {}
+  constructor(readonly position = "", readonly seq = 0, readonly checksum = 0, readonly openSeq = 0) {}
 
   static parse(text: string): Place {
-    const found = /^([\w-]*)(?:~(\d{1,19})~(\d{1,10}))?$/.exec(text);
+    const found = /^([\w-]*)(?:~(\d{1,19})~(\d{1,10})(?:~(\d{1,19}))?)?$/.exec(text);
     demand(found, "'position' must be that of an event, a copy or a history", "bad_position");
-    return new Place(found[1], Number(found[2] ?? 0), Number(found[3] ?? 0));
+    return new Place(found[1], Number(found[2] ?? 0), Number(found[3] ?? 0), Number(found[4] ?? 0));
   }
 
   toString(): string {
     const isPlain = this.position && !this.seq && !this.checksum;
-    return isPlain ? this.position : `${this.position}~${this.seq}~${this.checksum}`;
+    const end = this.openSeq ? `~${this.openSeq}` : "";
+    return isPlain ? this.position : `${this.position}~${this.seq}~${this.checksum}${end}`;
   }
 }
 
@@ -46,9 +48,11 @@ function updatesOf(change: Json, place: Place): [Json, string][] {
   if (ranges.length > 0) {
     updates.push([{ event: "delete", ranges }, ranges.map((gone) => `${gone.start_seq}-${gone.end_seq}`).join(",")]);
   }
-  const received = change.messages.filter((one: Json) => one.message_seq <= place.seq && "version" in one);
-  for (const one of [...change.edited, ...received]) {
-    updates.push([{ event: "edit", message: messageOf(one) }, `${one.message_seq}.${one.version}`]);
+  const received = change.messages.filter((one: Json) => one.message_seq <= place.seq);
+  const changed = received.filter((one: Json) => "version" in one || one.message_seq >= (place.openSeq || Infinity));
+  for (const message of [...change.edited, ...changed].map(messageOf)) {
+    const length = message.state === "open" ? `.${new TextEncoder().encode(message.payload).length}` : "";
+    updates.push([{ event: "edit", message }, `${message.message_seq}.${message.version}${length}`]);
   }
   return updates;
 }
@@ -59,16 +63,18 @@ function eventsOf(change: Json, place: Place): [TailEvent[], Place] {
   let checksum = 0;
   for (const [event, summary] of updatesOf(change, place)) {
     checksum = crc32(`${checksum} ${summary}`);
-    events.push({ ...event, position: String(new Place(place.position, place.seq, checksum)) });
+    events.push({ ...event, position: String(new Place(place.position, place.seq, checksum, place.openSeq)) });
     if (checksum === place.checksum) events = [];
   }
+  let { openSeq } = place;
   for (const one of change.messages) {
     if (one.message_seq <= place.seq) continue;
-    const inside = new Place(place.position, one.message_seq, checksum);
+    if (one.state === "open") openSeq ||= one.message_seq;
+    const inside = new Place(place.position, one.message_seq, checksum, openSeq);
     events.push({ event: "message", message: messageOf(one), position: String(inside) });
   }
   const hasPassedSeq = change.messages.some((one: Json) => one.message_seq >= place.seq);
-  const after = new Place(change.position, hasPassedSeq ? 0 : place.seq);
+  const after = hasPassedSeq ? new Place(change.position) : new Place(change.position, place.seq, 0, place.openSeq);
   if (events.length > 0) events[events.length - 1].position = String(after);
   return [events, after];
 }
@@ -89,8 +95,8 @@ export class Tail implements Source<TailEvent> {
     this.place = options.position ? Place.parse(options.position) : undefined;
   }
 
-  async read(signal: Signal | undefined): Promise<TailEvent[]> {
-    const end = now() + this.heartbeat;
+  /** end: when a heartbeat is due. */
+  async read(signal: Signal | undefined, end = now() + this.heartbeat): Promise<TailEvent[]> {
     let events = this.place?.position ? [] : await this.begin(signal);
     while (events.length === 0) {
       const hasWaited = this.isCaughtUp;

@@ -46,6 +46,8 @@ export interface Call {
   silence?: number;
   /** The reply is lines of JSON, read up to the first one that this accepts. `size` counts the text so far. */
   isLastLine?: IsLastLine;
+  /** Replaces the body after the first attempt. */
+  retryBody?: unknown;
 }
 
 export interface Reply {
@@ -275,8 +277,8 @@ function cacheOption(): RequestInit {
 /** The attempts of one call: which node is next, how long to pause, and when to give up. */
 export class Attempts {
   node: number;
-  private isUnknown = false;
-  isRetry = false;
+  isUnknown = false;
+  private isRetry = false;
   private end?: number;
   private pause = FIRST_PAUSE;
   /** The nodes with a lasting failure. */
@@ -386,7 +388,7 @@ export class Transport {
   }
 
   async call(call: Call, attempts = new Attempts(this, call.signal)): Promise<Reply> {
-    const body = call.body === undefined ? undefined : bodyOf(call.body);
+    let body = call.body === undefined ? undefined : bodyOf(call.body);
     for (let [node, watch] = this.firstNode(call, attempts); ; [node, watch] = [attempts.node, undefined]) {
       attempts.checkSignal();
       const begun = now();
@@ -401,6 +403,7 @@ export class Transport {
         this.leaders.failed(node, failure.problem.code, now() - begun);
         if (watch?.followsHint) attempts.failedAtLeader(failure, this.servers[node]);
         else await attempts.failed(failure);
+        if (call.retryBody) body = bodyOf(call.retryBody);
       }
     }
   }

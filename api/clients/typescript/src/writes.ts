@@ -34,7 +34,7 @@ import {
   timestampOf,
 } from "./parameters.js";
 import { type Json, payloadMembers, toJson } from "./payloads.js";
-import type { Deleted, Erasure, Problem, Sent, SeqRange, StartedJob } from "./shapes.js";
+import type { Deleted, Erasure, Problem, Sent, StartedJob } from "./shapes.js";
 import {
   Attempts,
   type Call,
@@ -170,27 +170,17 @@ export async function deleteIn(
   if (dryRun) return plan;
   if (plan.ranges.length === 0) return { ...plan, dry_run: false };
 
-  const deleteRanges = async (ranges: SeqRange[], attempts: Attempts): Promise<Deleted> => {
-    try {
-      // With `clamp`, it also succeeds if the channel was forgotten meanwhile.
-      return (await net.call(callWith({ ranges, clamp: true }), attempts)).value;
-    } catch (error) {
-      if (error instanceof OutcomeUnknown) error.problem.ranges = ranges;
-      throw error;
-    }
-  };
-  const attempts = new Attempts(net, signal, write);
-  const deleted = await deleteRanges(plan.ranges, attempts);
-
-  // What arrived after the dry run, such as the end of a streamed answer, must not outlive the rest.
-  const isOpen = selection.keep === 0 || ("since" in selection && !("before" in selection));
-  const hasNew = deleted.last_seq > plan.ranges[plan.ranges.length - 1].end_seq;
-  if (!isOpen || options.ifMatch || attempts.isRetry || !hasNew) return deleted;
-  const all = [{ start_seq: plan.ranges[0].start_seq, end_seq: deleted.last_seq }];
-  const whole = await deleteRanges(all, new Attempts(net, signal, write));
-  whole.deleted_count += deleted.deleted_count;
-  whole.already_deleted_count -= deleted.deleted_count;
-  return whole.delete_id ? whole : deleted;
+  // With `clamp`, it also succeeds if the channel was forgotten meanwhile.
+  const planned = callWith({ ranges: plan.ranges, clamp: true });
+  // Only the node can find the end so that no conditional send survives.
+  const isOpen = !options.ifMatch && (selection.keep === 0 || ("since" in selection && !("before" in selection)));
+  try {
+    if (isOpen) return await net.write({ ...callWith(selection), retryBody: planned.body }, {});
+    return await net.write(planned, write);
+  } catch (error) {
+    if (error instanceof OutcomeUnknown) error.problem.ranges = plan.ranges;
+    throw error;
+  }
 }
 
 /** Removes a rule or a consumer. */

@@ -57,7 +57,7 @@ export function memberChoices(chat, room) {
 
 function inboxEntry(chat, room, last, isOpen) {
   const unread = chat.unread(room);
-  let preview = last && `${chat.nameOf(last.from_uid)}: ${last.payload.text || last.payload.file?.name}`;
+  let preview = last && `${chat.nameOf(last.from_uid)}: ${last.payload.text || (last.payload.file?.name ?? "")}`;
   if (last?.payload.thread) preview = "A thread has begun.";
   return element("a", { href: `#${room.id}`, ariaCurrent: isOpen ? "page" : null },
     avatar(room.name, "span.avatar.square"),

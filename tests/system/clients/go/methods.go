@@ -147,17 +147,13 @@ func (d *driver) dispatch(ctx context.Context, c *call) (any, error) {
 		}))
 
 	case "stream_answer":
-		options := &lethe.AnswerOptions{TTL: o.take("ttl").duration()}
+		options := &lethe.AnswerOptions{TTL: o.take("ttl").duration(), Timestamp: o.take("timestamp").time()}
 		return client.StreamAnswer(ctx, c.answer(), piecesAt(c.at(2).as[named]()["$pieces"].text()), options)
 	case "follow_answer":
 		options := &lethe.FollowOptions{Wait: o.take("wait").duration(), Heartbeat: o.take("heartbeat").duration()}
 		return c.stream(ctx, client.FollowAnswer(c.answer(), options))
-	case "pieces_in":
-		var arePieces []bool
-		for _, m := range mustHave(client.History(first.text(), nil).Collect(ctx)) {
-			arePieces = append(arePieces, m.IsPiece())
-		}
-		return arePieces, nil
+	case "stop_answer":
+		return client.StopAnswer(ctx, c.answer())
 
 	case "sync":
 		return d.sync(ctx, c)
