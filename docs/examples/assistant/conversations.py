@@ -19,6 +19,7 @@ While an answer grows, it is an open message with plain text (answers.py). A sto
 Everything is sent as the user, also the answers. They quote the user, and an erasure selects by sender.
 """
 import dataclasses
+import heapq
 import os
 import ssl
 from collections.abc import Iterable
@@ -221,7 +222,9 @@ def search(user: str, text: str) -> list[dict]:
     """Returns sidebar entries for the conversations in which one message has all words of a text, the latest first."""
     prefix = f"2/{user}/"
     times: dict[str, int] = {}  # of the latest hit, by channel
-    for hit in lethe.search(text.split(), prefix=prefix, payload_member="text"):
+    turns = lethe.search(text.split(), prefix=prefix, payload_member="text")
+    stopped = (hit for hit in lethe.search(text.split(), prefix=prefix) if isinstance(hit["payload"], str))
+    for hit in heapq.merge(turns, stopped, key=lambda hit: -hit["timestamp"]):
         payload = payload_of(hit)
         if is_turn(payload) or payload.get("role") == "title":
             times.setdefault(hit["channel"], hit["timestamp"])

@@ -277,6 +277,16 @@ def test_a_stop_and_a_delete_reach_a_silent_model(site):
     Page(user, "stop").shows("think", "[stopped]")
 
 
+def test_a_search_finds_a_stopped_answer(site):
+    user = User(site)
+    user.ask("POST", "/ask/talk", "one")
+    call = site.say("parsley")
+    Page(user).grows_to("parsley")
+    user.ask("POST", "/stop/talk")
+    call.put(END)
+    equal([one["title"] for one in user.ask("POST", "/search", "parsley").json], ["one"])
+
+
 def test_only_what_is_new_is_sent(site):
     user = User(site)
     user.ask("POST", "/ask/talk", "x" * 90000)
