@@ -1114,7 +1114,7 @@ paths:
         Finds the messages that have all given words, the newest first.
       description: >-
         It scans the messages, and has no index. A reply ends at `limit` hits, at about 1 MiB, at `max_scanned`, or after
-        about a second of scanning. So it can have no hit although `more` is true: repeat the request with its
+        about 3 s of scanning. So it can have no hit although `more` is true: repeat the request with its
         `next_cursor`. It gets 409 until an upgrade from 0.2.0 is finalized.
       parameters:
       - $ref: '#/components/parameters/consistency'

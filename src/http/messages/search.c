@@ -18,7 +18,7 @@
 
 enum {
     CHANNELS_MAX = 20000, /* under a prefix; each request examines them all, and keeps their places */
-    SCAN_MS = 1000,       /* a request scans for this long, or as long as it took to find the places */
+    SCAN_MS = 3000,       /* a request scans for this long, or as long as it took to find the places */
     /* Near the end of the budget, chunks shrink down to this, because the next request repeats what was read beyond the
      * frontier. */
     LATE_CHUNK = 64
@@ -52,7 +52,7 @@ struct word_search {
     uint32_t calls_count, calls_done;
 
     uint64_t channels_count, scanned_count;
-    uint64_t end_ms; /* of the scan, on the monotonic clock */
+    uint64_t begin_ms, end_ms; /* of the scan, on the monotonic clock */
     bool has_scanned;
 
     struct hit *hits; /* sorted; has room for one more than the limit */
@@ -204,9 +204,18 @@ static bool is_page_complete(const struct word_search *search, const struct sear
            (search->scanned_count >= search->input.max_scanned || clock_mono_ms() >= search->end_ms);
 }
 
+/* Returns how many more messages the request can read, by its limit and by its speed so far. */
+static uint64_t estimate_messages_left(const struct word_search *search)
+{
+    uint64_t now_ms = MIN(clock_mono_ms(), search->end_ms), left = search->input.max_scanned - search->scanned_count;
+    if (!search->has_scanned || now_ms == search->begin_ms)
+        return left;
+    return MIN(left, 1 + search->scanned_count * (search->end_ms - now_ms) / (now_ms - search->begin_ms));
+}
+
 static struct msg_query query_for_hits(const struct word_search *search, const struct searched_slot *slot)
 {
-    uint64_t left = search->input.max_scanned - search->scanned_count;
+    uint64_t left = estimate_messages_left(search);
     uint64_t chunk_max = MAX(left / (2 * search->channels_count), MIN(left, LATE_CHUNK));
     struct msg_query ret = {.kind = MSG_QUERY_SEARCH, .slot = slot->number, .search = search->input.wanted};
     ret.search.places = slot->places;
@@ -369,8 +378,8 @@ static void ask_for_places(struct request *req, struct word_search *search)
         return;
     }
 
-    uint64_t now_ms = clock_mono_ms();
-    search->end_ms = now_ms + MAX(now_ms - req->started_us / 1000, SCAN_MS);
+    search->begin_ms = clock_mono_ms();
+    search->end_ms = search->begin_ms + MAX(search->begin_ms - req->started_us / 1000, SCAN_MS);
     scan(req);
 }
 
