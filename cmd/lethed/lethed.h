@@ -35,4 +35,10 @@ int lethed_token(int argc, char **argv);
 /* lethed restore: creates the data directory of a new cluster from backups and other data directories. */
 int lethed_restore(int argc, char **argv);
 
+/* lethed dev: replaces the settings in the environment by those of a throwaway node, and starts the process that cleans
+ * up after it. Call it before any thread starts. Errors: ERR_IO */
+MUST_USE enum err lethed_dev_prepare(struct why *why);
+/* Removes the data of that node. Returns false if it has printed an error. */
+bool lethed_dev_remove_data(void);
+
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* lethed: runs a node. Blocks signals, starts the logger's thread, the node and the HTTP server in this order, waits
- * for a signal, and stops them again. It also dispatches the subcommands dump, restore and token. */
+ * for a signal, and stops them again. It also dispatches the subcommands dev, dump, restore and token. */
 #include "base/alloc.h"
 #include "config/config.h"
 #include "http/http.h"
@@ -267,8 +267,23 @@ static enum err start_node_or_wait(struct running *running, struct node_member *
     return err;
 }
 
+/* For `lethed dev`: waits until every slot has its leader, and prints the node's URL. */
+static enum err print_url_when_ready(const struct running *running, struct signal_source *signals, struct why *why)
+{
+    struct node_cluster cluster;
+    for (node_get_cluster(running->node, &cluster); cluster.slots_with_leader < cluster.slots_total;
+         node_get_cluster(running->node, &cluster))
+        if (signal_wait(signals, /* timeout_ms */ 2) == SIGNAL_STOP)
+            return ERR_STOPPING;
+
+    struct buf url = BUF_INIT;
+    bool has_tls = running->config->tls_certificate[0] != '\0';
+    buf_printf(&url, "%s://%s\n", has_tls ? "https" : "http", http_address(running->http));
+    return lethed_print_and_free(&url) == LETHED_OK ? OK : why_set(why, ERR_IO, "cannot write to standard output");
+}
+
 /* Runs the daemon until it is stopped. Returns the exit code. */
-static int run_daemon(int argc, char **argv, struct config *config)
+static int run_daemon(int argc, char **argv, struct config *config, bool is_dev)
 {
     struct signal_source signals = {.fd = -1};
     struct node_member members[NODE_MEMBERS_MAX] = {{0}};
@@ -304,13 +319,15 @@ static int run_daemon(int argc, char **argv, struct config *config)
         http_options.config_count = CONFIG_OPTIONS_COUNT;
         err = http_start(&http_options, running.node, &running.http, &why);
     }
+    if (err == OK && is_dev)
+        err = print_url_when_ready(&running, &signals, &why);
 
     if (err == OK) {
         serve_until_stop_signal(&signals, &running);
         atomic_store(&is_stopping, true);
         log_info("lethed", "stopping");
         notify_manager(NOTIFY_STOPPING);
-    } else if (err == ERR_STOPPING) { /* while the start has waited for space */
+    } else if (err == ERR_STOPPING) { /* while the start has waited */
         err = OK;
     } else {
         log_error("lethed", "cannot start", "code=%s detail=%s", err_slug(err), LOG_QUOTED(why.text));
@@ -353,12 +370,22 @@ int main(int argc, char **argv)
     if (argc > 1 && strcmp(argv[1], "token") == 0)
         return lethed_token(argc - 1, argv + 1);
 
+    bool is_dev = argc > 1 && strcmp(argv[1], "dev") == 0;
+    if (is_dev) {
+        if (lethed_dev_prepare(&why) != OK) {
+            fprintf(stderr, "lethed dev: %s\n", why.text);
+            return LETHED_FAILED;
+        }
+        memmove(&argv[1], &argv[2], (size_t)(argc - 1) * sizeof(*argv)); /* the rest are flags, and a NULL */
+        argc--;
+    }
+
     if (config_load(argc, argv, environ, &config, &action, &why) != OK)
         fprintf(stderr, "lethed: %s\n", why.text);
     else if (action == CONFIG_RUN)
-        code = run_daemon(argc, argv, &config);
+        code = run_daemon(argc, argv, &config, is_dev);
     else
         code = run_printing_action(&config, action);
     config_done(&config);
-    return code;
+    return is_dev && !lethed_dev_remove_data() ? LETHED_FAILED : code;
 }

@@ -136,6 +136,7 @@ void config_print_help(struct buf *out)
     command_line_init(&line, &config);
 
     buf_append_string(out, "usage: lethed [FLAG ...]\n"
+                           "       lethed dev [FLAG ...]    runs a throwaway node for tests, and prints its URL\n"
                            "       lethed dump|token|restore --help\n"
                            "\n"
                            "Runs a node of a Lethe cluster in the foreground. SIGTERM and SIGINT stop it. SIGHUP\n"

@@ -20,7 +20,7 @@ SLOTS_MAX = 4
 LEFT_OUT = {
     # They are about one process and its connections, or about the contract itself.
     *("test_connections", "test_overload", "test_core_files", "test_crash", "test_cors", "test_reload"),
-    *("test_health", "test_members", "test_conventions", "test_contract"),
+    *("test_dev", "test_health", "test_members", "test_conventions", "test_contract"),
     *("test_tls", "test_load_over_tls"),
     # They look at what this node stores.
     *("test_a_refused_erase_writes_no_name", "test_a_compaction_is_no_erasure", "test_metrics_of_unpurged_deletes"),

@@ -18,6 +18,7 @@ import re
 import secrets
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -331,6 +332,23 @@ def refuses_to_be_open(one):
     check(code != 0 and "LETHE_TOKEN" in text, f"exited with {code}: {text}")
     text = one.sh("! docker compose up -d --no-build", LETHE_TOKEN="")
     check("LETHE_TOKEN" in text and "random secret" in text, text)
+
+
+def serves_a_test(one):
+    """the command of docs/guides/test.md prints a URL, and its container goes when its input ends"""
+    page = pathlib.Path(ROOT, "docs/guides/test.md").read_text(encoding="utf-8")
+    line, port = re.search(r"^    (docker run .*)$", page, re.M)[1], free_port()
+    words = (
+        line.replace(" lethe dev", f" --name {one.project}-dev {one.image} dev").replace("5099:", f"{port}:").split()
+    )
+    token = secrets.token_hex(16)
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(words, env=dict(os.environ, LETHE_TOKEN=token), text=True, **pipes) as process:
+        equal(process.stdout.readline(), "http://0.0.0.0:5001\n")
+        headers = {"Authorization": f"Bearer {token}"}
+        equal(ask(port, "POST", "/v1/channels/2/room/messages", {"payload": "hi"}, headers).status, 201)
+        process.kill()
+    retry(lambda: docker("ps", "-aq", "--filter", f"name={one.project}-dev") == "", 60, "the container is gone")
 
 
 def runs_read_only(one):
@@ -838,6 +856,7 @@ def is_watched(one):
 TESTS = [
     image_is_sane,
     runs_read_only,
+    serves_a_test,
     refuses_to_be_open,
     single_container_erases,
     runs_in_a_folder,

@@ -14,11 +14,12 @@ A script begins in a temporary folder with links to the files of the repository.
 import glob
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
 
-from tests.lib import BIN, ROOT, STEADY, Failure, Runner, check, equal
+from tests.lib import BIN, ROOT, STEADY, Failure, MissingTool, Runner, check, equal
 from tests.system.ops.script_cluster import ScriptCluster
 
 SECONDS = 240
@@ -152,11 +153,17 @@ def run_with_nodes(nodes, steps):
         return run_script(steps, folder, environment, replace)
 
 
+def check_section(section, faults):
+    if section == "Go" and shutil.which("go") is None:
+        raise MissingTool("go is not installed")
+    check(not faults, "\n".join(faults))
+
+
 def run_page(runner, page, text):
     for nodes, steps in read_page(text):
         results = run_with_nodes(nodes, steps)
         for section, faults in faults_by_section(page, results).items():
-            runner.run(f"{page}: {section}", check, not faults, "\n".join(faults))
+            runner.run(f"{page}: {section}", check_section, section, faults)
 
 
 SELF = """# one
