@@ -586,6 +586,135 @@ paths:
                 $ref: '#/components/schemas/DeleteResult'
         default:
           $ref: '#/components/responses/Error'
+  /v1/channels/{channel_type}/{channel_id}/messages:find:
+    get:
+      operationId: findMessage
+      x-errors: [seq_not_found, seq_deleted]
+      x-example:
+        query: client_msg_no=c-1&from_uid=u1
+      tags:
+      - messages
+      summary: Reads one message by the application's own id.
+      description: >-
+        If several messages match, it is the newest. If none does, the reply is 404 `seq_not_found`, also for one that
+        was deleted; it is 410 `seq_deleted` if you give `from_uid` and the message was sent within `dedup.window`. A
+        search that reaches `max_scanned` gets 413.
+      parameters:
+      - $ref: '#/components/parameters/channel_type'
+      - $ref: '#/components/parameters/channel_id'
+      - $ref: '#/components/parameters/own_id'
+      - $ref: '#/components/parameters/own_id_from_uid'
+      - $ref: '#/components/parameters/sent_before'
+      - $ref: '#/components/parameters/max_scanned'
+      - $ref: '#/components/parameters/consistency'
+      - $ref: '#/components/parameters/max_staleness'
+      - $ref: '#/components/parameters/min_index'
+      - $ref: '#/components/parameters/if_none_match'
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The message.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
+            Lethe-Applied-Index:
+              $ref: '#/components/headers/AppliedIndex'
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Lethe-Message-Id:
+              $ref: '#/components/headers/MessageId'
+            Lethe-Timestamp:
+              $ref: '#/components/headers/Timestamp'
+            Lethe-Message-Version:
+              $ref: '#/components/headers/MessageVersion'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Message'
+            application/octet-stream: {}
+        '304':
+          $ref: '#/components/responses/NotModified'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/channels/{channel_type}/{channel_id}/messages:edit:
+    post:
+      operationId: editMessageById
+      x-errors: [seq_not_found, seq_deleted, version_mismatch, message_open, user_blocked, held]
+      x-example:
+        query: client_msg_no=c-1&from_uid=u1
+      tags:
+      - messages
+      summary: Edits one message by the application's own id.
+      description: It finds the message as `messages:find` does, and edits it as a `PUT` to its seq does.
+      parameters:
+      - $ref: '#/components/parameters/channel_type'
+      - $ref: '#/components/parameters/channel_id'
+      - $ref: '#/components/parameters/own_id'
+      - $ref: '#/components/parameters/own_id_from_uid'
+      - $ref: '#/components/parameters/sent_before'
+      - $ref: '#/components/parameters/max_scanned'
+      - name: expected_version
+        in: query
+        description: As in EditRequest. Only allowed if the body is not JSON.
+        schema:
+          type: integer
+          minimum: 1
+          maximum: 2147483646
+      - name: If-Match
+        in: header
+        description: >-
+          The ETag of the message, from a read, an edit or its send, instead of `expected_version`. If it is not
+          current, the reply is 412 `version_mismatch`, unless an edit has already given the message this payload.
+        schema:
+          type: string
+      - $ref: '#/components/parameters/erase'
+      - $ref: '#/components/parameters/reason'
+      - $ref: '#/components/parameters/operator'
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/EditRequest'
+            example:
+              payload: fixed
+              expected_version: 1
+          application/octet-stream: {}
+      responses:
+        '200':
+          description: The message has the new payload.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
+            Lethe-Applied-Index:
+              $ref: '#/components/headers/AppliedIndex'
+            ETag:
+              description: That of the edited message.
+              schema:
+                type: string
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/EditResult'
+        default:
+          $ref: '#/components/responses/Error'
   /v1/channels/{channel_type}/{channel_id}/messages/{message_seq}:append:
     post:
       operationId: appendMessage
@@ -685,7 +814,7 @@ paths:
   /v1/channels/{channel_type}/{channel_id}/deletes:
     post:
       operationId: deleteMessages
-      x-errors: [bad_range, end_beyond_last, seq_mismatch, channel_empty, held]
+      x-errors: [seq_not_found, bad_range, end_beyond_last, seq_mismatch, channel_empty, held]
       tags:
       - deletes
       summary: Deletes messages. The body selects them by range, ranges, seqs, keep or before.
@@ -4798,6 +4927,25 @@ components:
             maximum: 9223372036854775807
           minItems: 1
           maxItems: 10000
+        client_msg_no:
+          type: string
+          minLength: 1
+          maxLength: 128
+          description: >-
+            Deletes the message that `messages:find` finds with this id. If it finds none, the reply is its error.
+        from_uid:
+          type: string
+          minLength: 1
+          maxLength: 255
+          description: With `client_msg_no`, only a message of this sender.
+        sent_before:
+          type: string
+          description: With `client_msg_no`, only a message from before this time. A number needs no quotes.
+        max_scanned:
+          type: integer
+          minimum: 1
+          maximum: 1000000
+          description: With `client_msg_no`, the search fails after about this many messages.
         keep:
           type: integer
           format: int64
@@ -4829,8 +4977,8 @@ components:
           type: boolean
           description: Ignores seqs after the last one instead of refusing the request. Only with seqs or ranges.
       description: >-
-        Select the messages with exactly one of `start_seq` with `end_seq`, `ranges`, `seqs`, `keep`, and the times
-        `since` and `before`, which can be combined.
+        Select the messages with exactly one of `start_seq` with `end_seq`, `ranges`, `seqs`, `client_msg_no`, `keep`,
+        and the times `since` and `before`, which can be combined.
         Ranges include both ends. `keep`, the times and `clamp` depend on the messages that exist when the
         request arrives. To be able to repeat such a delete, get its `ranges` with `dry_run`, and then send only
         these. If the list is empty, there is nothing to send. For an erasure, set `erase` in both requests.
@@ -8417,6 +8565,38 @@ components:
         type: string
         minLength: 1
         maxLength: 128
+    own_id:
+      name: client_msg_no
+      in: query
+      required: true
+      description: The id that the message was sent with.
+      schema:
+        type: string
+        minLength: 1
+        maxLength: 128
+    own_id_from_uid:
+      name: from_uid
+      in: query
+      description: Only a message of this sender.
+      schema:
+        type: string
+        minLength: 1
+        maxLength: 255
+    sent_before:
+      name: sent_before
+      in: query
+      description: Only a message from before this time. The search begins there.
+      schema:
+        type: string
+    max_scanned:
+      name: max_scanned
+      in: query
+      description: The search fails after about this many messages.
+      schema:
+        type: integer
+        minimum: 1
+        maximum: 1000000
+        default: 1000000
     expected_last_seq:
       name: expected_last_seq
       in: query

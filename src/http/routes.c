@@ -17,6 +17,7 @@
 #define READ_PARAMETERS                                                                            \
     "start_seq end_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
     "until consistency max_staleness min_index"
+#define OWN_ID "client_msg_no from_uid sent_before max_scanned"
 #define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl state question_seq"
 #define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq import_position version edited_at expires_at " \
                       "topic setting header adjust_timestamp deleted_range skipped_range expired_before " \
@@ -74,6 +75,12 @@ const struct route routes[] = {
      .parameters = "channel_type channel_prefix slots from cursor"},
     {"GET", CHANNEL "/messages:export", "export", export_run, ROLE_READ, .offers = {MEDIA_NDJSON}, .exports = true,
      .parameters = "start_seq end_seq consistency max_staleness min_index"},
+    {"GET", CHANNEL "/messages:find", "find", message_find_run, ROLE_READ, READS,
+     .offers = {MEDIA_JSON, MEDIA_RAW}, .parameters = OWN_ID " consistency max_staleness min_index"},
+    {"POST", CHANNEL "/messages:edit", "edit", edit_by_id_run, ROLE_DELETE, .offers = JSON,
+     .parameters = OWN_ID " expected_version erase " DELETE_ORIGIN, .takes = TAKES_JSON | TAKES_RAW,
+     .members = "payload payload_encoding expected_version erase " DELETE_ORIGIN, .takes_if_match = true,
+     .needs_queue_space = true},
     {"POST", CHANNEL "/messages/{message_seq}:append", "append", append_run, ROLE_WRITE, .offers = JSON,
      .takes = TAKES_JSON, .members = "offset text", .needs_queue_space = true},
     {"POST", CHANNEL "/messages/{message_seq}:close", "close", close_run, ROLE_WRITE, .offers = JSON,
@@ -88,7 +95,8 @@ const struct route routes[] = {
      .parameters = DELETE_OPTIONS},
     {"POST", CHANNEL "/deletes", "delete", delete_run, ROLE_DELETE, .offers = JSON, DELETES,
      .takes = TAKES_JSON,
-     .members = "start_seq end_seq ranges seqs keep since before clamp " DELETE_OPTIONS, .takes_if_match = true},
+     .members = "start_seq end_seq ranges seqs keep since before clamp " OWN_ID " " DELETE_OPTIONS,
+     .takes_if_match = true},
     {"GET", CHANNEL "/deletes", "channel_deletes", channel_deletes_run, ROLE_READ | ROLE_DELETE,
      .offers = LISTED,
      .parameters = "since_index since until operator reason include_automatic limit cursor consistency"},

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* PUT .../messages/{seq}: replaces the payload of a message.
+/* PUT .../messages/{seq} and POST .../messages:edit: replaces the payload of a message.
  *
  * An edit is a command in the Raft log, and succeeds or fails when that command is applied. Even so, the handler first
  * reads the message with a linearizable read, and refuses an edit that is sure to fail. Suppose that a client retries
@@ -14,6 +14,7 @@
 #include "http/messages/etag.h"
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
+#include "http/messages/own_id.h"
 #include "http/request/access.h"
 #include "http/request/held.h"
 #include "http/request/json_fields.h"
@@ -101,7 +102,7 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
     command->kind = COMMAND_EDIT;
     command->flags = erases ? COMMAND_ERASE : 0;
     edit->channel = req->channel;
-    edit->seq = req->number;
+    edit->seq = 1; /* for command_check; read_message sets the real one */
     edit->payload = input.message.payload;
     edit->payload_encoding = input.message.payload_encoding;
     memcpy(edit->salt, input.message.salt, sizeof(edit->salt));
@@ -215,23 +216,45 @@ static void check_and_send_edit(struct request *req)
     request_wait_calls(req, &req->call, 1, reply_after_command);
 }
 
-/* Handles an edit in three steps. This one parses the request and reads the current message. check_and_send_edit and
- * reply_after_command follow. */
-void edit_run(struct request *req)
+/* Reads the message with the seq req->number. check_and_send_edit and reply_after_command follow. */
+static void read_message(struct request *req, const struct msg_message *found)
 {
-    struct why why = {.err = OK};
-    struct edit_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
-
-    /* An edit deletes one payload and writes another. The route has checked only the role for deleting. */
-    enum err err = access_check_channel_role(req, ROLE_WRITE, &why);
-    if (err == OK)
-        err = read_command(req, state, &why);
-    if (err != OK) {
-        reply_problem(req, err, &why);
-        return;
-    }
-
+    struct edit_state *state = req->state;
+    (void)found;
+    state->command.edit.seq = req->number;
     request_ask(req, MSG_QUERY_MESSAGE)->number = req->number;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, check_and_send_edit);
+}
+
+static enum err read_request(struct request *req, struct why *why)
+{
+    struct edit_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
+
+    /* An edit deletes one payload and writes another. The route has checked only the role for deleting. */
+    enum err err = access_check_channel_role(req, ROLE_WRITE, why);
+    return err == OK ? read_command(req, state, why) : err;
+}
+
+void edit_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    enum err err = read_request(req, &why);
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else
+        read_message(req, /* found */ NULL);
+}
+
+void edit_by_id_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct own_id id;
+    enum err err = own_id_read_query(req, &id, &why);
+    if (err == OK)
+        err = read_request(req, &why);
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else
+        own_id_find(req, &id, /* options */ NULL, read_message);
 }

@@ -8,7 +8,7 @@
 /* send.c, batch.c */
 request_handler send_run, batch_channel_run, batch_run;
 /* message_page.c */
-request_handler messages_run, message_run;
+request_handler messages_run, message_run, message_find_run;
 /* sync.c, tail.c, feed.c, export.c */
 request_handler sync_run, tail_run, feed_run, export_run;
 /* retention.c */
@@ -20,7 +20,7 @@ request_handler holds_run, hold_put_run, hold_delete_run;
 /* deletes.c */
 request_handler delete_range_run, delete_one_run, delete_run;
 /* edit.c */
-request_handler edit_run;
+request_handler edit_run, edit_by_id_run;
 /* delete_log.c */
 request_handler delete_status_run, delete_certificate_run, channel_deletes_run, deletes_run;
 /* channels.c */

@@ -16,6 +16,7 @@
 #include "http/messages/delete_reply.h"
 #include "http/messages/etag.h"
 #include "http/messages/handlers.h"
+#include "http/messages/own_id.h"
 #include "text/jwrite.h"
 #include "http/messages/payload.h"
 #include "http/request/position.h"
@@ -582,8 +583,22 @@ static void reply_message_error(struct request *req, enum err err, const struct 
     reply_problem_end(req);
 }
 
-/* Runs when the message can be read. Replies with it as JSON or as its bare payload, or with 304 if the client has
- * it. */
+/* Replies with the message as JSON or as its bare payload, or with 304 if the client has it. */
+static void reply_with_message(struct request *req, const struct msg_message *message)
+{
+    etag_set_message(req, message, req->accepts == MEDIA_RAW);
+    if (reply_if_unchanged(req))
+        return;
+
+    if (req->accepts == MEDIA_RAW) {
+        reply_raw(req, message);
+        return;
+    }
+    payload_write_message(&req->out, message);
+    reply_send(req, 200, MEDIA_JSON);
+}
+
+/* Runs when the message can be read. */
 static void reply_message(struct request *req)
 {
     struct why why = {.err = OK};
@@ -594,22 +609,10 @@ static void reply_message(struct request *req)
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     /* If the answer does not know the log index at which it was read, use that of the READ. */
     reply_set_applied_header(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
-    if (err != OK) {
+    if (err != OK)
         reply_message_error(req, err, &why, answer.delete_index);
-        return;
-    }
-
-    struct msg_message message = answer.message;
-    etag_set_message(req, &message, req->accepts == MEDIA_RAW);
-    if (reply_if_unchanged(req))
-        return;
-
-    if (req->accepts == MEDIA_RAW) {
-        reply_raw(req, &message);
-        return;
-    }
-    payload_write_message(&req->out, &message);
-    reply_send(req, 200, MEDIA_JSON);
+    else
+        reply_with_message(req, &answer.message);
 }
 
 /* Handles GET .../messages/{seq}. req->number is that seq. */
@@ -623,4 +626,27 @@ void message_run(struct request *req)
         reply_problem(req, err, &why);
     else
         read_options_start(req, options, reply_message);
+}
+
+static void reply_found(struct request *req, const struct msg_message *message)
+{
+    if (message != NULL)
+        reply_with_message(req, message);
+    else
+        message_run(req); /* which names the delete */
+}
+
+/* Handles GET .../messages:find. */
+void message_find_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct read_options options;
+    struct own_id id;
+    enum err err = own_id_read_query(req, &id, &why);
+    if (err == OK)
+        err = read_options_parse(req, &options, &why);
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else
+        own_id_find(req, &id, &options, reply_found);
 }

@@ -266,7 +266,8 @@ static int compare_names(const void *left, const void *right)
 }
 
 /* Adds the messages of any sender whose client_msg_no is in query->names. A dedup row cannot be looked up without
- * knowing the sender, so this reads the messages of the channel instead, the newest first. */
+ * knowing the sender, so this reads the messages of the channel instead, the newest first. query->page.limit can
+ * make the step shorter; it is only a hint, which is not sent to other nodes. */
 static enum err pick_by_scan(struct picker *picker, const struct msg_query *query, struct why *why)
 {
     struct view *view = picker->view;
@@ -276,8 +277,9 @@ static enum err pick_by_scan(struct picker *picker, const struct msg_query *quer
 
     /* Read one page of messages, down from query->number, where the previous answer has stopped (0: from the
      * newest). The page has its own arena, because only the matches are kept. */
+    uint32_t limit = query->page.limit != 0 ? MIN(query->page.limit, MSG_SCAN_MAX) : MSG_SCAN_MAX;
     const struct msg_page_query page_query = {
-        .to_seq = query->number, .limit = MSG_SCAN_MAX, .descending = true, .max_bytes = MSG_SCAN_MAX_BYTES};
+        .to_seq = query->number, .limit = limit, .descending = true, .max_bytes = MSG_SCAN_MAX_BYTES};
     struct msg_page page = {0};
     struct arena page_arena;
     arena_init(&page_arena);

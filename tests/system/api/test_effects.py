@@ -38,6 +38,7 @@ VALUES = {
     **{"channel_type": 2, "channel_id": HERE + "a", "channel_prefix": HERE + "a"},
     **{"own_prefix": HERE + "ann/", "own_channel_type": 3, "force_prefix": True},
     **{"max_age": "9999d", "max_idle": "9999d", "max_messages": 77, "max_bytes": 7777},
+    **{"client_msg_no": "id-0", "sent_before": FIRST_MS + 3 * HOUR_MS, "max_scanned": 1},
     **{"operator": "olga", "reason": "spam", "payload": "other", "payload_encoding": "base64"},
 }
 ONLY_FOR_THE_REPLY = ("pretty", "wait", "resume")
@@ -50,7 +51,9 @@ FORMS = {
     ("DELETE", CHANNEL + "/messages"): [[{"start_seq": 1, "end_seq": 5}]],
     ("DELETE", CHANNEL + "/messages/{message_seq}"): [[{}]],
     ("PUT", CHANNEL + "/messages/{message_seq}"): [[{"payload": "bmV3", "expected_version": 1}]],
+    ("POST", CHANNEL + "/messages:edit"): [[{"payload": "bmV3", "expected_version": 1}]],
     ("POST", CHANNEL + "/deletes"): [
+        [{"client_msg_no": "id-1"}],
         [{"start_seq": 1, "end_seq": end} for end in (5, 99)],
         [{"ranges": [{"start_seq": 1, "end_seq": end}]} for end in (5, 99)],
         [{"seqs": [1, last]} for last in (5, 99)],
@@ -108,6 +111,7 @@ class Trial:
         messages = [
             {"channel_type": kind, "channel_id": room, "payload": "x", "timestamp": FIRST_MS + hour * HOUR_MS}
             | {"from_uid": self.name + ("cy" if room.endswith("cy") else ("ann", "bob")[hour % 2])}
+            | ({"client_msg_no": ("id-0", "id-0", "id-1", "id-1")[hour]} if hour < 4 and room[-1] == "b" else {})
             for kind, room in self.channels
             for hour in range(6)
         ]
@@ -131,6 +135,8 @@ class Trial:
         """Makes the request with one more parameter. Returns None if it is refused, or else what it has changed."""
         parts = {"query": {}, "body": None, "header": {}}
         parts["query" if self.method == "DELETE" else "body"] = dict(form)
+        if self.path.endswith(":edit"):
+            parts["query"]["client_msg_no"] = "id-1"
         if place is not None:
             parts[place][name] = (HEADERS if place == "header" else VALUES)[name]
         reply = self.ask(self.method, parts["query"], parts["body"], parts["header"])

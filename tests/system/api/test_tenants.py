@@ -121,6 +121,8 @@ def tenant_changes(tenant):
     tenant.ask("POST", "/v1/messages:batch", {"messages": [channel | {"payload": "c", "client_msg_no": "c"}]})
     tenant.ask("POST", "/message/send", channel | {"payload": "ZA==", "from_uid": "bob", "client_msg_no": "w"})
     tenant.ask("POST", "/v1/channels/2/m-new/messages", {"payload": "e", "client_msg_no": "e"})
+    tenant.ask("GET", "/v1/channels/2/m-new/messages:find?client_msg_no=e")
+    tenant.ask("POST", "/v1/channels/2/m-new/messages:edit?client_msg_no=e", {"payload": "ee", "expected_version": 1})
     tenant.ask("POST", "/v1/channels/2/m-new/messages", {"payload": "", "state": "open", "client_msg_no": "o"})
     tenant.ask("POST", "/v1/channels/2/m-new/messages/2:append", {"offset": 0, "text": "o"})
     tenant.ask("POST", "/v1/channels/2/m-new/messages/2:close", {"offset": 1})
