@@ -159,6 +159,15 @@ static const uint8_t *append_cluster(struct buf *out, const uint8_t *start, cons
     return at;
 }
 
+/* Returns where the last character of a text that is not empty begins. */
+static const uint8_t *last_character(const uint8_t *start, const uint8_t *end)
+{
+    const uint8_t *at = end - 1;
+    while (at > start && is_continuation(*at))
+        at--;
+    return at;
+}
+
 void fold_append(struct buf *out, struct bytes text)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
@@ -177,10 +186,8 @@ void fold_append(struct buf *out, struct bytes text)
         uint32_t code;
         (void)utf8_decode(bytes_of(at, (size_t)(end - at)), &code);
         if (at > start && joins_previous(code)) {
-            while (is_continuation(*--at) && at > start)
-                continue;
-            while (is_continuation(out->data[--out->len]) && out->len > start_len)
-                continue;
+            at = last_character(start, at);
+            out->len = (size_t)(last_character(out->data + start_len, out->data + out->len) - out->data);
         }
         start = append_cluster(out, at, end);
     }
