@@ -51,6 +51,10 @@ type selection struct {
 	Since  string     `json:"since,omitzero"`
 	Before string     `json:"before,omitzero"`
 	Clamp  bool       `json:"clamp,omitzero"`
+
+	ClientMsgNo string  `json:"client_msg_no,omitzero"`
+	FromUID     *string `json:"from_uid,omitzero"`
+	SentBefore  string  `json:"sent_before,omitzero"`
 }
 
 // Delete deletes 1 to 10,000 messages.

@@ -25,11 +25,15 @@ func (c *Client) Message(ctx context.Context, channel string, seq int64) (Messag
 	if err != nil {
 		return Message{}, err
 	}
+	return c.message(ctx, channel, get(path, ""))
+}
+
+func (c *Client) message(ctx context.Context, channel string, r *request) (Message, error) {
 	convert := func(w *wireMessage, _ http.Header) (Message, bool) {
 		m, err := w.message(channel)
 		return m, err == nil
 	}
-	return c.newAttempts(nil).fetch(ctx, get(path, ""), plainDecoding, convert)
+	return c.newAttempts(nil).fetch(ctx, r, plainDecoding, convert)
 }
 
 // HistoryOptions select a part of a channel. A field that is zero sets no bound.

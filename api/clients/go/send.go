@@ -310,17 +310,25 @@ type Edited struct {
 func (c *Client) Edit(
 	ctx context.Context, channel string, seq, expectedVersion int64, payload Payload, options *EditOptions,
 ) (Edited, error) {
-	path, badPath := messagePath(channel, seq)
-	wire, badPayload := payload.wire()
-	if err := cmp.Or(badPath, badPayload); err != nil {
+	path, err := messagePath(channel, seq)
+	if err != nil {
 		return Edited{}, err
 	}
-	body := struct {
+	return c.edit(ctx, &request{method: http.MethodPut, path: path}, expectedVersion, payload, options)
+}
+
+func (c *Client) edit(
+	ctx context.Context, r *request, expectedVersion int64, payload Payload, options *EditOptions,
+) (Edited, error) {
+	wire, err := payload.wire()
+	if err != nil {
+		return Edited{}, err
+	}
+	r.body = &struct {
 		wirePayload
 		EditOptions
 		ExpectedVersion int64 `json:"expected_version"`
 	}{wire, orZero(options), expectedVersion}
-	r := &request{method: http.MethodPut, path: path, body: &body}
 	e := &effect{isHarmlessLate: true} // it names a version
 	return c.fetch(ctx, r, e, func(edited *Edited) bool { return edited.Version > 0 })
 }

@@ -59,7 +59,11 @@ class Client:
         verify: ssl.SSLContext | bool = True,
         http_client: httpx.Client | Callable[[], httpx.Client] | None = None,
     ) -> None:
-        self._core = Core(Transport(BlockingPool, servers, token, timeout, retry_for, verify, http_client))
+        self._core = Core(
+            Transport(
+                BlockingPool, servers, token, timeout, retry_for, verify, http_client
+            )
+        )
 
     def __enter__(self) -> Self:
         return self
@@ -72,7 +76,9 @@ class Client:
     batch = blocking(AsyncClient.batch)
     send_many = blocking(AsyncClient.send_many)
     edit = blocking(AsyncClient.edit)
+    edit_by_id = blocking(AsyncClient.edit_by_id)
     message = blocking(AsyncClient.message)
+    message_by_id = blocking(AsyncClient.message_by_id)
     history = iterating(AsyncClient.history)
     search = iterating(AsyncClient.search)
     channel = blocking(AsyncClient.channel)
@@ -89,6 +95,7 @@ class Client:
     consumer = blocking(AsyncClient.consumer)
     remove_consumer = blocking(AsyncClient.remove_consumer)
     delete = blocking(AsyncClient.delete)
+    delete_by_id = blocking(AsyncClient.delete_by_id)
     delete_range = blocking(AsyncClient.delete_range)
     delete_ranges = blocking(AsyncClient.delete_ranges)
     delete_before = blocking(AsyncClient.delete_before)

@@ -22,6 +22,7 @@ import type {
   FeedOptions,
   FollowAnswerOptions,
   HistoryOptions,
+  IdOptions,
   JobsOptions,
   LimitOptions,
   ListOptions,
@@ -54,6 +55,7 @@ import {
   channelMembers,
   durationOf,
   filterMembers,
+  idMembers,
   milliseconds,
   only,
   optionalTime,
@@ -97,6 +99,8 @@ import * as writes from "./writes.js";
 
 const MESSAGE = ["fromUid", "clientMsgNo", "ttl", "timestamp"] as const;
 const BATCH = ["clientMsgNo", "ifMatch", "unlessEmpty"] as const;
+const ID = ["fromUid", "sentBefore"] as const;
+const EDIT = ["expectedVersion", "erase", "reason", "operator"] as const;
 const DELETE = ["erase", "reason", "operator", "dryRun", "ifMatch"] as const;
 const JOB = ["block", "forgetChannels", "reason", "operator"] as const;
 const RETENTION = ["maxAge", "maxMessages", "maxBytes", "dryRun"] as const;
@@ -179,12 +183,27 @@ export class Client {
 
   /** Replaces a payload. Throws Conflict if the message has another version, and NotFound if it was deleted. */
   async edit(channel: string, seq: number, payload: unknown, options: EditOptions): Promise<Edited> {
-    only(options, ["expectedVersion", "erase", "reason", "operator"]);
+    only(options, EDIT);
+    return this.replace({ method: "PUT", path: `${pathOf(channel)}/messages/${whole("seq", seq)}` }, payload, options);
+  }
+
+  /** Edits the message that `messageById` finds. */
+  async editById(
+    channel: string,
+    clientMsgNo: string,
+    payload: unknown,
+    options: EditOptions & IdOptions,
+  ): Promise<Edited> {
+    only(options, [...EDIT, ...ID]);
+    const query = idMembers(clientMsgNo, options);
+    return this.replace({ method: "POST", path: pathOf(channel) + "/messages:edit", query }, payload, options);
+  }
+
+  private replace(call: Omit<Call, "expect" | "signal">, payload: unknown, options: EditOptions): Promise<Edited> {
     const { expectedVersion, erase, reason, operator, signal } = options;
-    const path = `${pathOf(channel)}/messages/${whole("seq", seq)}`;
     const body = { ...payloadMembers(payload), expected_version: expectedVersion, erase, reason, operator };
     const write = { isHarmlessLate: true }; // it names a version
-    return this.net().write({ method: "PUT", path, body, expect: "version", signal }, write);
+    return this.net().write({ ...call, body, expect: "version", signal }, write);
   }
 
   // Reading
@@ -192,6 +211,15 @@ export class Client {
   /** Returns one message. Throws NotFound, with the code "seq_deleted" if it was deleted. */
   async message(channel: string, seq: number, options: CallOptions = {}): Promise<Message> {
     return messageOf(await this.get(`${pathOf(channel)}/messages/${whole("seq", seq)}`, "message_seq", options));
+  }
+
+  /** Returns the newest message that was sent with this `clientMsgNo`. Throws NotFound if there is none. */
+  async messageById(channel: string, clientMsgNo: string, options: IdOptions = {}): Promise<Message> {
+    only(options, ID);
+    const path = pathOf(channel) + "/messages:find";
+    const query = idMembers(clientMsgNo, options);
+    const { signal } = options;
+    return messageOf(await this.net().read({ method: "GET", path, query, expect: "message_seq", signal }));
   }
 
   /**
@@ -372,6 +400,12 @@ export class Client {
     only(options, DELETE);
     const isList = typeof seqs === "object" && seqs !== null && Symbol.iterator in seqs;
     return writes.deleteIn(this.net(), channel, { seqs: isList ? [...seqs] : [seqs] }, options);
+  }
+
+  /** Deletes the message that `messageById` finds, or throws NotFound. */
+  async deleteById(channel: string, clientMsgNo: string, options: DeleteOptions & IdOptions = {}): Promise<Deleted> {
+    only(options, [...DELETE, ...ID]);
+    return writes.deleteIn(this.net(), channel, idMembers(clientMsgNo, options), options);
   }
 
   /** Deletes the messages from `startSeq` to `endSeq`, both included. */

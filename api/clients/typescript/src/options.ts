@@ -68,6 +68,16 @@ export interface LogOptions extends CallOptions {
   operator?: string;
 }
 
+export interface IdOptions extends CallOptions {
+  /**
+   * Only a message of this sender. One of the last day is then found without a scan. If it is present but undefined, it
+   * is refused.
+   */
+  fromUid?: string;
+  /** Only a message from before this time, where the scan begins. */
+  sentBefore?: Time;
+}
+
 export interface EditOptions extends LogOptions {
   expectedVersion: number;
   /** The nodes remove the old payload from all files now, not within a day. */

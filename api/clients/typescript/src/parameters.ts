@@ -1,7 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // Checks the arguments of calls, and turns them into parts of requests.
 import { demand } from "./errors.js";
-import { ANY_USER, type Duration, type OwnChannels, type Selector, type Time, type Users } from "./options.js";
+import {
+  ANY_USER,
+  type Duration,
+  type IdOptions,
+  type OwnChannels,
+  type Selector,
+  type Time,
+  type Users,
+} from "./options.js";
 import { type Json, hasLoneSurrogate, kindOf } from "./payloads.js";
 
 export type Members = Record<string, unknown>;
@@ -113,6 +121,14 @@ export function optionalTime(name: string, value: Time | undefined): string | un
 export function timeMembers(times: { since?: Time; before?: Time }): Members {
   const names = (["since", "before"] as const).filter((name) => name in times);
   return Object.fromEntries(names.map((name) => [name, timeOf(name, times[name])]));
+}
+
+/** Names a message by the application's id. An undefined sender is refused, because it must not mean any sender. */
+export function idMembers(clientMsgNo: string, options: IdOptions): Members {
+  demand(typeof clientMsgNo === "string", "'clientMsgNo' must be a text");
+  demand(!("fromUid" in options) || typeof options.fromUid === "string", "'fromUid' must be a text");
+  const sent_before = optionalTime("sentBefore", options.sentBefore);
+  return { client_msg_no: clientMsgNo, from_uid: options.fromUid, sent_before };
 }
 
 export function durationOf(value: Duration | undefined): string | undefined {

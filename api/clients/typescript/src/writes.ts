@@ -163,7 +163,8 @@ export async function deleteIn(
     expect: "ranges",
     signal,
   });
-  const dependsOnState = ["keep", "since", "before"].some((name) => name in selection) || selection.clamp;
+  const dependsOnState =
+    ["client_msg_no", "keep", "since", "before"].some((name) => name in selection) || selection.clamp;
   const write = { isHarmlessLate: true }; // it names seqs, which are never used again
   if (!dryRun && !dependsOnState) return net.write(callWith(selection), write);
   const plan: Deleted = await net.read(callWith({ ...selection, dry_run: true }));

@@ -176,6 +176,14 @@ func parseCall(line []byte) *call {
 	}
 }
 
+func (c *call) id() lethe.ID {
+	id := lethe.ID{ClientMsgNo: c.at(1).text(), SentBefore: c.options.take("sent_before").time()}
+	if sender := c.options.take("from_uid"); sender != nil {
+		id.FromUID = new(sender.text())
+	}
+	return id
+}
+
 func (c *call) answer() lethe.Answer {
 	return lethe.Answer{
 		Channel: c.at(0).text(), QuestionSeq: c.at(1).number(),

@@ -112,13 +112,18 @@ func (d *driver) dispatch(ctx context.Context, c *call) (any, error) {
 		return d.sendMany(ctx, c)
 	case "send_again":
 		return d.sendAgain(ctx, first.text(), c.at(1).text())
-	case "edit":
+	case "edit", "edit_by_id":
 		version, given := o.take("expected_version").number(), o.deleteOptions()
 		options := &lethe.EditOptions{Erase: given.Erase, Reason: given.Reason, Operator: given.Operator}
+		if c.method == "edit_by_id" {
+			return client.EditByID(ctx, first.text(), c.id(), version, c.at(2).payload(), options)
+		}
 		return client.Edit(ctx, first.text(), c.at(1).number(), version, c.at(2).payload(), options)
 
 	case "message":
 		return client.Message(ctx, first.text(), c.at(1).number())
+	case "message_by_id":
+		return client.MessageByID(ctx, first.text(), c.id())
 	case "history":
 		if seqs := o.take("seqs"); seqs != nil {
 			if seqs.isNull() || len(o) > 0 {
@@ -201,6 +206,8 @@ func (d *driver) dispatchDelete(ctx context.Context, c *call) (any, error) {
 			seqs = fmt.Appendf(nil, "[%s]", seqs)
 		}
 		return deleted(client.Delete(ctx, first.text(), seqs.as[[]int64](), o.deleteOptions()))
+	case "delete_by_id":
+		return deleted(client.DeleteByID(ctx, first.text(), c.id(), o.deleteOptions()))
 	case "delete_range":
 		ranges := []lethe.SeqRange{{Start: c.at(1).number(), End: c.at(2).number()}}
 		return deleted(client.DeleteRanges(ctx, first.text(), ranges, o.deleteOptions()))
