@@ -9,15 +9,16 @@
 /* clang-format off */
 #define SELECTOR " from-uid from-uids channel-type channel-id channel-prefix since before all "
 #define OWN_CHANNELS "own-prefix force-prefix "
+#define OWN_ID " client-msg-no from-uid sent-before"
 
 const struct ctl_command ctl_commands[] = {
     {"send", "TYPE/ID TEXT|-", 2, 2, " from-uid client-msg-no expected-last-seq encoding ttl ",
      "store a message; if TEXT is -, read it from standard input", ctl_run_send, false},
-    {"edit", "TYPE/ID SEQ TEXT|-", 3, 3, " expected-version encoding erase reason operator ",
+    {"edit", "TYPE/ID [SEQ] TEXT|-", 2, 3, OWN_ID " expected-version encoding erase reason operator ",
      "replace the payload of a message; the old payload is purged within erasure.deadline", ctl_run_edit, false},
     {"channel list", "", 0, 0, " channel-type channel-prefix recent no-empty slot limit ",
      "list channels, sorted by name", ctl_run_channel_list, false},
-    {"get", "TYPE/ID [SEQ|START-END ...]", 1, CTL_WORDS_MAX, " limit consistency raw wide ",
+    {"get", "TYPE/ID [SEQ|START-END ...]", 1, CTL_WORDS_MAX, OWN_ID " limit consistency raw wide ",
      "show the given messages, or the newest ones, and deleted ranges between them", ctl_run_get, false},
     {"search", "WORD ...", 1, CTL_WORDS_MAX,
      " channel-type channel-id channel-prefix from-uid payload-member since before limit consistency wide ",
@@ -32,8 +33,8 @@ const struct ctl_command ctl_commands[] = {
     {"export", "[TYPE/ID]", 0, 1, " all file channel-type channel-prefix start-seq end-seq consistency ",
      "write messages, deleted seqs and settings as lines of JSON, which import reads", ctl_run_export, false},
     {"delete", "TYPE/ID [SEQ|START-END ...]", 1, CTL_WORDS_MAX,
-     " keep since before all clamp erase reason operator dry-run yes ",
-     "delete messages permanently, after a confirmation; choose them by their seqs, or with --keep, --since, --before or --all", ctl_run_delete, false},
+     OWN_ID " keep since before all clamp erase reason operator dry-run yes ",
+     "delete messages permanently, after a confirmation; choose them by their seqs, or with --client-msg-no, --keep, --since, --before or --all", ctl_run_delete, false},
     {"delete-log list", "[TYPE/ID]", 0, 1, " slot channel-type channel-prefix since until limit operator reason erase include-automatic ",
      "list the deletes that clients have requested", ctl_run_delete_log_list, true},
     {"delete-log show", "DELETE_ID", 1, 1, " purged confirmed wait ", "show the progress of a delete on each node",

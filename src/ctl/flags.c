@@ -12,6 +12,7 @@ enum { DAY_MS = 24 * 3600 * 1000 };
 /* clang-format off */
 const struct ctl_flag_text ctl_flag_texts[] = {
     {"send", "from-uid", "sender of the message"},
+    {"send", "client-msg-no", "idempotency key: a message with the same NO and sender is stored once within dedup.window"},
     {"edit", "erase", "start to purge the old payload from the data files now; backups keep it"},
     {"channel list", "channel-type", "only channels of this type"},
     {"channel list", "channel-prefix", "only channels whose id starts with TEXT"},
@@ -108,7 +109,8 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("schedule", 0, SWITCH, &flags->is_of_schedule, NULL, "the backup is one of the schedule, so the deletes that it knows of may get certificates"),
         FLAG("place", 0, TEXT, &flags->place, "NAME", "any name for the place of the schedule's backups; those in other places release no certificate"),
         FLAG("from-uid", 0, TEXT, &flags->from_uid, "UID", "only messages of this user"),
-        FLAG("client-msg-no", 0, TEXT, &flags->client_msg_no, "NO", "idempotency key: a message with the same NO and sender is stored once within dedup.window"),
+        FLAG("client-msg-no", 0, TEXT, &flags->client_msg_no, "NO", "in place of SEQ: the newest message that was sent with this id"),
+        FLAG("sent-before", 0, TEXT, &flags->sent_before, "TIME", "search for --client-msg-no only among the messages older than TIME"),
         FLAG("expected-last-seq", 0, NUMBER, &flags->expected_last_seq, "SEQ", "store only if SEQ is the channel's last seq", .is_given = &flags->has_expected_last_seq),
         FLAG("expected-version", 0, NUMBER, &flags->expected_version, "N", "edit only if the message still has version N; each edit raises the version", .min = 1),
         FLAG("encoding", 0, TEXT, &flags->encoding, "FORMAT", "how TEXT is encoded: utf8, json or base64 (default: utf8)"),

@@ -34,7 +34,7 @@ struct ctl_flags {
     bool has_from_seq, has_to_seq, has_after_seq, has_keep;
     bool is_recent, omits_empty, has_slot, has_expected_last_seq, has_limit, has_channel_type;
     bool has_through_index, has_wait, has_watch, has_count, is_following, includes_automatic;
-    const char *consistency, *from_uid, *client_msg_no, *encoding;
+    const char *consistency, *from_uid, *client_msg_no, *sent_before, *encoding;
     const char *reason, *operator_name, *before, *channel;
     const char *file, *manifest, *base; /* file: NULL is standard output */
     const char *since, *until, *channel_prefix, *channel_id, *users_file;
@@ -236,6 +236,11 @@ MUST_USE enum err ctl_parse_channel(const char *text, struct ctl_channel *ret_ch
 MUST_USE enum err ctl_parse_range(const char *text, uint64_t *ret_start, uint64_t *ret_end, struct why *why);
 /* Appends "/v1/channels/2/room%2F1" and suffix. */
 void ctl_channel_path(const struct ctl_channel *channel, const char *suffix, struct buf *path);
+/* Returns CTL_USAGE, and prints why, if a command that can name one message by --client-msg-no has only the flags that
+ * go with it. */
+int ctl_check_own_id(const struct ctl_flags *flags);
+/* Appends the path that reads one message: by --client-msg-no if that is given, and otherwise by seq. */
+void ctl_message_path(const struct ctl_flags *flags, const struct ctl_channel *channel, uint64_t seq, struct buf *path);
 /* Builds a JSON selector from the flags --from-uid, --channel-type and so on. The caller frees it. Validation is
  * left to the server. Prints errors. */
 int ctl_build_selector(struct ctl *ctl, json_t **ret_selector);

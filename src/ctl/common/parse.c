@@ -81,6 +81,29 @@ void ctl_channel_path(const struct ctl_channel *channel, const char *suffix, str
     buf_append_string(path, suffix);
 }
 
+int ctl_check_own_id(const struct ctl_flags *flags)
+{
+    if (flags->client_msg_no == NULL && (flags->from_uid != NULL || flags->sent_before != NULL))
+        return ctl_fail(CTL_USAGE, "--from-uid and --sent-before need --client-msg-no here");
+    return CTL_OK;
+}
+
+void ctl_message_path(const struct ctl_flags *flags, const struct ctl_channel *channel, uint64_t seq, struct buf *path)
+{
+    ctl_channel_path(channel, "/messages", path);
+    if (flags->client_msg_no == NULL) {
+        buf_printf(path, "/%" PRIu64, seq);
+        return;
+    }
+
+    buf_append_string(path, ":find");
+    client_url_append_query(path, "client_msg_no", flags->client_msg_no);
+    if (flags->from_uid != NULL)
+        client_url_append_query(path, "from_uid", flags->from_uid);
+    if (flags->sent_before != NULL)
+        client_url_append_query(path, "sent_before", flags->sent_before);
+}
+
 bool ctl_is_yes(const char *line)
 {
     static const char *const words[] = {"y", "yes"};

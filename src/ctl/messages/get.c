@@ -291,14 +291,13 @@ static int fetch_and_write_payload(struct ctl *ctl, const char *path)
     return code;
 }
 
-/* Fetches one message by its seq, and adds it to the output. With --raw, writes its payload straight to stdout instead.
+/* Fetches one message by its seq or id, and adds it to the output. With --raw, writes its payload to stdout instead.
  * A missing message is an error here, whereas a range would show a gap. */
 static int get_one(struct ctl *ctl, const struct ctl_channel *channel, uint64_t seq, struct get_output *output)
 {
     struct buf path = BUF_INIT;
     struct jvalue *message = NULL;
-    ctl_channel_path(channel, "/messages", &path);
-    buf_printf(&path, "/%" PRIu64, seq);
+    ctl_message_path(&ctl->flags, channel, seq, &path);
     if (ctl->flags.consistency != NULL)
         client_url_append_query(&path, "consistency", ctl->flags.consistency);
 
@@ -357,7 +356,12 @@ int ctl_run_get(struct ctl *ctl)
         if (ctl_parse_range(ctl->words[i + 1], &starts[i], &ends[i], &why) != OK)
             return ctl_fail(CTL_USAGE, "%s", why.text);
 
-    bool is_single_seq = range_count == 1 && strchr(ctl->words[1], '-') == NULL;
+    bool has_id = ctl->flags.client_msg_no != NULL;
+    bool is_single_seq = has_id || (range_count == 1 && strchr(ctl->words[1], '-') == NULL);
+    if (ctl_check_own_id(&ctl->flags) != CTL_OK)
+        return CTL_USAGE;
+    if (has_id && range_count != 0)
+        return ctl_fail(CTL_USAGE, "give seqs or --client-msg-no, not both");
     if (ctl->flags.is_raw && !is_single_seq)
         return ctl_fail(CTL_USAGE, "--raw needs a SEQ");
     if (ctl->flags.is_raw && ctl->is_json)

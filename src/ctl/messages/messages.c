@@ -158,13 +158,19 @@ int ctl_run_send(struct ctl *ctl)
 
 /* ---- edit ------------------------------------------------------------------------------------ */
 
-/* Reads the current version of the message at path. A message that was never edited has version 1. */
-static int fetch_version(struct ctl *ctl, const char *path, uint64_t *ret)
+/* Reads the message, and fills in whichever of *seq and *version is 0. One that was never edited has version 1. */
+static int fetch_seq_and_version(struct ctl *ctl, const struct ctl_channel *channel, uint64_t *seq, uint64_t *version)
 {
+    struct buf path = BUF_INIT;
     struct jvalue *message = NULL;
-    int code = ctl_get_messages(ctl, path, &message);
-    *ret = client_json_u64(message, "version", 1);
+    ctl_message_path(&ctl->flags, channel, *seq, &path);
+    int code = ctl_get_messages(ctl, buf_string(&path), &message);
+    *seq = client_json_u64(message, "message_seq", *seq);
+    if (*version == 0)
+        *version = client_json_u64(message, "version", 1);
+
     client_json_free(message);
+    buf_done(&path);
     return code;
 }
 
@@ -196,10 +202,15 @@ int ctl_run_edit(struct ctl *ctl)
     const struct ctl_flags *flags = &ctl->flags;
     struct ctl_channel channel;
     struct why why = {0};
-    uint64_t seq, end_seq;
+    uint64_t seq = 0, end_seq = 0;
     uint64_t version = flags->expected_version; /* 0: not given */
+    bool has_seq = ctl->words_count == 3;
+    if (ctl_check_own_id(flags) != CTL_OK)
+        return CTL_USAGE;
+    if (has_seq == (flags->client_msg_no != NULL))
+        return ctl_fail(CTL_USAGE, "edit needs a TEXT, and either a SEQ or --client-msg-no");
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK ||
-        ctl_parse_range(ctl->words[1], &seq, &end_seq, &why) != OK)
+        (has_seq && ctl_parse_range(ctl->words[1], &seq, &end_seq, &why) != OK))
         return ctl_fail(CTL_USAGE, "%s", why.text);
     if (seq != end_seq)
         return ctl_fail(CTL_USAGE, "edit needs one seq, not a range");
@@ -207,16 +218,16 @@ int ctl_run_edit(struct ctl *ctl)
     struct buf path = BUF_INIT, body = BUF_INIT;
     struct client_reply reply;
     client_reply_init(&reply);
-    ctl_channel_path(&channel, "/messages", &path);
-    buf_printf(&path, "/%" PRIu64, seq);
 
-    int code = begin_body(ctl, ctl->words[2], &body);
+    int code = begin_body(ctl, ctl->words[ctl->words_count - 1], &body);
 
     /* The server applies an edit only to the version that it expects. So a retry cannot apply the edit twice. If the
      * user has given no version, fetch the current one. */
-    if (code == CTL_OK && version == 0)
-        code = fetch_version(ctl, buf_string(&path), &version);
+    if (code == CTL_OK && (version == 0 || !has_seq))
+        code = fetch_seq_and_version(ctl, &channel, &seq, &version);
     if (code == CTL_OK) {
+        ctl_channel_path(&channel, "/messages", &path);
+        buf_printf(&path, "/%" PRIu64, seq);
         jwrite_member_u64(&body, "expected_version", version);
         if (flags->is_erasing)
             jwrite_member_bool(&body, "erase", true);
