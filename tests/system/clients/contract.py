@@ -7,12 +7,7 @@ from tests.lib import check, equal
 
 from .drivers import proxied
 
-OPERATOR_TAGS = {
-    "health",
-    "cluster",
-    "admin",
-    "wukongim",
-}  # but an application follows its own jobs
+OPERATOR_TAGS = {"health", "cluster", "admin", "wukongim"}  # but an application follows its own jobs
 
 # These operations have no request of their own in test_methods_and_defaults. The method does the same with another one.
 OTHER_FORMS = {
@@ -30,10 +25,7 @@ OTHER_FORMS = {
 # What a method sends of its own accord, although the contract has another default or none.
 OWN_MEMBERS = {
     "send": {"payload", "payload_encoding", "client_msg_no"},
-    "batch": {
-        "messages",
-        "atomic",
-    },  # all or none is its purpose; send_many is the other form
+    "batch": {"messages", "atomic"},  # all or none is its purpose; send_many is the other form
     "send_many": {"messages"},
     "edit": {"payload", "payload_encoding"},
     "edit_by_id": {"client_msg_no", "payload", "payload_encoding"},
@@ -45,12 +37,7 @@ OWN_MEMBERS = {
     "delete": {"seqs"},
     "delete_range": {"start_seq", "end_seq", "ranges"},
     "delete_ranges": {"ranges"},
-    "delete_before": {
-        "before",
-        "dry_run",
-        "ranges",
-        "clamp",
-    },  # a dry run, and then its ranges
+    "delete_before": {"before", "dry_run", "ranges", "clamp"},  # a dry run, and then its ranges
     "delete_since": {"since", "dry_run", "ranges", "clamp"},
     "delete_by_id": {"client_msg_no", "dry_run", "ranges", "clamp"},
     "clear": {"keep", "dry_run", "ranges", "clamp"},
@@ -65,17 +52,10 @@ PAGING = {"limit", "cursor"}  # a stream reads all pages
 def application_operations(nodes):
     """Returns {operationId: (method, pattern of the path)}."""
     operations = {}
-    for path, item in (
-        nodes.node(1).insist("GET", "/openapi.json").json["paths"].items()
-    ):
+    for path, item in nodes.node(1).insist("GET", "/openapi.json").json["paths"].items():
         for method, operation in item.items():
-            if path.startswith("/v1/jobs") or not OPERATOR_TAGS & set(
-                operation["tags"]
-            ):
-                operations[operation["operationId"]] = (
-                    method.upper(),
-                    re.sub(r"\{\w+\}", "[^/:]+", path),
-                )
+            if path.startswith("/v1/jobs") or not OPERATOR_TAGS & set(operation["tags"]):
+                operations[operation["operationId"]] = (method.upper(), re.sub(r"\{\w+\}", "[^/:]+", path))
     return operations
 
 
@@ -98,24 +78,14 @@ def call_each_method(nodes, call, use):
     use("sync", "$cache", [room])
     equal(len(call.last["cache"][room]["messages"]), 11)
     equal(use("count", name)["message_count"], 11)
-    equal(
-        [(one["channel"], one["message_seq"]) for one in use("export", name)],
-        [(room, n) for n in range(1, 12)],
-    )
+    equal([(one["channel"], one["message_seq"]) for one in use("export", name)], [(room, n) for n in range(1, 12)])
 
     delete_id = use("delete", room, 1)["delete_id"]
     equal(use("delete_range", room, 2, 3)["deleted_count"], 2)
-    equal(
-        use("delete_ranges", room, [{"start_seq": 3, "end_seq": 4}])["deleted_count"], 1
-    )
+    equal(use("delete_ranges", room, [{"start_seq": 3, "end_seq": 4}])["deleted_count"], 1)
     equal(use("delete_before", room, sent["timestamp"] - 1000)["deleted_count"], 0)
     equal(use("delete_since", room, sent["timestamp"] + 3600000)["deleted_count"], 0)
-    equal(
-        use("delete_by_id", room, use("message", room, 5)["client_msg_no"])[
-            "deleted_count"
-        ],
-        1,
-    )
+    equal(use("delete_by_id", room, use("message", room, 5)["client_msg_no"])["deleted_count"], 1)
     equal(use("clear", room)["deleted_count"], 6)
     equal(use("delete_status", delete_id)["delete_id"], delete_id)
     equal(use("deletes", room)[0]["delete_id"], delete_id)
@@ -155,15 +125,7 @@ def test_methods_and_defaults(nodes, call):
         for verb, target, body in requests:
             path, _, query = target.partition("?")
             members = dict(urllib.parse.parse_qsl(query)) | body
-            equal(
-                {
-                    name: value
-                    for name, value in members.items()
-                    if value and name not in allowed
-                },
-                {},
-                method,
-            )
+            equal({name: value for name, value in members.items() if value and name not in allowed}, {}, method)
             for name, (wanted, pattern) in list(unused.items()):
                 if verb == wanted and re.fullmatch(pattern, path):
                     del unused[name]
@@ -172,7 +134,4 @@ def test_methods_and_defaults(nodes, call):
     with proxied(nodes, call, requests):
         call_each_method(nodes, call, use)
     equal(set(unused) - set(OTHER_FORMS), set(), "operations without a method")
-    equal(
-        {call.spelling(method) for method in OTHER_FORMS.values()} - set(call("names")),
-        set(),
-    )
+    equal({call.spelling(method) for method in OTHER_FORMS.values()} - set(call("names")), set())

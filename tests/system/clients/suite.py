@@ -14,12 +14,25 @@ from typing import Any
 from tests.lib import LETHECTL, LETHED, check, equal, retry, run, wait_until
 from tests.lib.certificates import verdict
 
-from .drivers import (IS_FULL, Handler, ProcessDriver, altered, cut, dropped, instead, intact, lost, problem, proxied,
-                      refusal, self_signed, serving, with_headers)
+from .drivers import (
+    IS_FULL,
+    Handler,
+    ProcessDriver,
+    altered,
+    cut,
+    dropped,
+    instead,
+    intact,
+    lost,
+    problem,
+    proxied,
+    refusal,
+    self_signed,
+    serving,
+    with_headers,
+)
 
-ROUNDS = (
-    [1, 2, 3, 4, 5, 6] if IS_FULL else [1, 2]
-)  # of kills_and_pauses, and the payloads that it leaves
+ROUNDS = [1, 2, 3, 4, 5, 6] if IS_FULL else [1, 2]  # of kills_and_pauses, and the payloads that it leaves
 SLOTS = 8  # the message ids of slots 4 to 7 are above 2^53
 
 
@@ -34,27 +47,13 @@ def of_copies(test):
 
 
 def test_ids_have_64_bits(nodes, call):
-    name = next(
-        name
-        for n in range(100)
-        if zlib.crc32((name := f"ids-{call.name}-{n}").encode()) % SLOTS >= 4
-    )
+    name = next(name for n in range(100) if zlib.crc32((name := f"ids-{call.name}-{n}").encode()) % SLOTS >= 4)
     sent = [one["message_id"] for one in call.fill(f"2/{name}", 3)]
     stored = [
-        one["message_id"]
-        for one in nodes.node(1)
-        .insist("GET", f"/v1/channels/2/{name}/messages")
-        .json["messages"]
+        one["message_id"] for one in nodes.node(1).insist("GET", f"/v1/channels/2/{name}/messages").json["messages"]
     ]
-    check(
-        any(int(float(one)) != int(one) for one in stored),
-        "a double holds these ids",
-        stored,
-    )
-    equal(
-        (sent, [one["message_id"] for one in call("history", f"2/{name}")]),
-        (stored, stored),
-    )
+    check(any(int(float(one)) != int(one) for one in stored), "a double holds these ids", stored)
+    equal((sent, [one["message_id"] for one in call("history", f"2/{name}")]), (stored, stored))
 
 
 def test_payloads_pages_and_names(_nodes, call):
@@ -64,20 +63,9 @@ def test_payloads_pages_and_names(_nodes, call):
     equal(payloads(call("history", room)), ["a\u2028b", [0, 255], {"a": [None]}, None])
     call.fill(room, 600)
     equal(payloads(call("history", room, after_seq=4)), list(range(1, 601)))
-    equal(
-        payloads(call("history", room, newest_first=True, limit=550)),
-        list(range(600, 50, -1)),
-    )
-    equal(
-        [one["channel"] for one in call("channels", f"2/{call.name}/", recent=True)],
-        [room],
-    )
-    equal(
-        call("channels", f"2/{call.name}/", include_first_message=True)[0][
-            "first_message"
-        ],
-        call("history", room)[0],
-    )
+    equal(payloads(call("history", room, newest_first=True, limit=550)), list(range(600, 50, -1)))
+    equal([one["channel"] for one in call("channels", f"2/{call.name}/", recent=True)], [room])
+    equal(call("channels", f"2/{call.name}/", include_first_message=True)[0]["first_message"], call("history", room)[0])
     equal(call("clear", room, keep=2)["deleted_count"], 602)
 
 
@@ -88,17 +76,9 @@ def test_errors(_nodes, call):
     equal(call.error("send", room, "a", from_uid=""), ["Invalid", "bad_parameter"])
     equal(call.error("erase", ""), ["Invalid", "bad_parameter"])
     equal(call.error("sync", "$cache", [room], wait=None), ["Invalid", "bad_parameter"])
-    equal(
-        call.error("send", room, "a", from_uid="ann", unless_empty=True),
-        ["Conflict", "channel_empty"],
-    )
+    equal(call.error("send", room, "a", from_uid="ann", unless_empty=True), ["Conflict", "channel_empty"])
     reply = call.ask(
-        "batch",
-        room,
-        [
-            {"payload": "a", "from_uid": "ann"},
-            {"payload": "secret", "from_uid": "ann", "ttl": 0},
-        ],
+        "batch", room, [{"payload": "a", "from_uid": "ann"}, {"payload": "secret", "from_uid": "ann", "ttl": 0}]
     )
     check(reply["error"][0] == "Invalid" and "secret" not in reply["text"], reply)
     equal(call("history", room), [])
@@ -111,11 +91,7 @@ def test_copies_follow_edits_deletes_and_erasure(nodes, call):
         call("sync", "$cache", [room], newest=2)
         call("feed", call.name, "$store", prefix=room)
         copy = call.last["cache"][room]
-        return (
-            payloads(copy["messages"]),
-            copy["unread_count"],
-            sorted(payloads(call.last["rows"])),
-        )
+        return payloads(copy["messages"]), copy["unread_count"], sorted(payloads(call.last["rows"]))
 
     seqs = [one["message_seq"] for one in call.fill(room, 5, user)]
     equal(copies(), ([4, 5], 5, [1, 2, 3, 4, 5]))
@@ -125,17 +101,10 @@ def test_copies_follow_edits_deletes_and_erasure(nodes, call):
     call("edit", room, seqs[3], 40, expected_version=1)
     call("delete", room, seqs[4])
     equal(copies(), ([3, 40], 3, [1, 2, 3, 40]))
-    equal(
-        [one["event"] for one in call("tail", room, position=position, take=2)],
-        ["delete", "edit"],
-    )
+    equal([one["event"] for one in call("tail", room, position=position, take=2)], ["delete", "edit"])
 
     # The erasure waits for the consumer, which confirms it only when the copies are brought up to date.
-    options = {
-        "prefix": room,
-        "forget_channels": True,
-        "reason": 'L\u00f6schung "\U0001f600"',
-    }
+    options = {"prefix": room, "forget_channels": True, "reason": 'L\u00f6schung "\U0001f600"'}
     equal(call.error("erase", user, wait=0, **options)[0], "OutcomeUnknown")
     salt, job_id = call.last["salt"], call.last["job_id"]
     check(call("job", job_id, wait_for="purged", wait=120)["purged_everywhere"])
@@ -143,15 +112,10 @@ def test_copies_follow_edits_deletes_and_erasure(nodes, call):
     equal(copies(), ([], 0, []))
 
     erasure = call("erase", user, salt=salt, **options)
-    equal(
-        json.loads(erasure["certificate"])["consumers"],
-        {"confirmed_count": 1, "pending_count": 0},
-    )
+    equal(json.loads(erasure["certificate"])["consumers"], {"confirmed_count": 1, "pending_count": 0})
     check(json.loads(erasure["certificate"])["job"]["forget_channels"])
     place = "--channel-type", "3", "--channel-prefix", call.name
-    check_certificate(
-        nodes, call, erasure["certificate"], salt, "--from-uid", user, *place
-    )
+    check_certificate(nodes, call, erasure["certificate"], salt, "--from-uid", user, *place)
     call("remove_consumer", call.name)
 
 
@@ -161,9 +125,7 @@ def test_lost_replies(nodes, call):
     def lost_before_a_send(forward):
         forward()
         nodes.node(1).insist(
-            "POST",
-            f"/v1/channels/{room}/messages",
-            {"payload": "later", "from_uid": user, "client_msg_no": "1"},
+            "POST", f"/v1/channels/{room}/messages", {"payload": "later", "from_uid": user, "client_msg_no": "1"}
         )
         return 504, b"", {}
 
@@ -185,55 +147,21 @@ def test_lost_replies(nodes, call):
 def test_a_message_by_its_own_id(_nodes: Any, call: Any) -> None:
     room, key, first_ms = f"2/own-id-{call.name}", "ü +1&/", 1600000000000
     for at, user in enumerate(["ann", "bob", "cy"]):
-        call(
-            "send",
-            room,
-            user,
-            from_uid=user,
-            client_msg_no=key,
-            timestamp=first_ms + 1000 * at,
-        )
+        call("send", room, user, from_uid=user, client_msg_no=key, timestamp=first_ms + 1000 * at)
 
-    wrong = [
-        (None, {}),
-        ("", {}),
-        (key, {"from_uid": None}),
-        (key, {"from_uid": ""}),
-        (key, {"sent_before": 0}),
-    ]
-    for name, options, kind in [
-        ("other", {}, "NotFound"),
-        *((*one, "Invalid") for one in wrong),
-    ]:
+    wrong = [(None, {}), ("", {}), (key, {"from_uid": None}), (key, {"from_uid": ""}), (key, {"sent_before": 0})]
+    for name, options, kind in [("other", {}, "NotFound"), *((*one, "Invalid") for one in wrong)]:
         equal(call.error("message_by_id", room, name, **options)[0], kind)
-        equal(
-            call.error("edit_by_id", room, name, "x", expected_version=1, **options)[0],
-            kind,
-        )
+        equal(call.error("edit_by_id", room, name, "x", expected_version=1, **options)[0], kind)
         equal(call.error("delete_by_id", room, name, **options)[0], kind)
-    equal(
-        call.error("edit_by_id", room, key, "x", expected_version=2),
-        ["Conflict", "version_mismatch"],
-    )
+    equal(call.error("edit_by_id", room, key, "x", expected_version=2), ["Conflict", "version_mismatch"])
 
-    for seq, options in (
-        (1, {"from_uid": "ann"}),
-        (2, {"sent_before": first_ms + 2000}),
-        (3, {}),
-    ):
-        equal(
-            call("edit_by_id", room, key, {"n": seq}, expected_version=1, **options)[
-                "version"
-            ],
-            2,
-        )
+    for seq, options in (1, {"from_uid": "ann"}), (2, {"sent_before": first_ms + 2000}), (3, {}):
+        equal(call("edit_by_id", room, key, {"n": seq}, expected_version=1, **options)["version"], 2)
         check(call("delete_by_id", room, key, dry_run=True, **options)["dry_run"])
         equal(call("message", room, seq)["payload"], {"n": seq})
         equal(call("message_by_id", room, key, **options), call("message", room, seq))
-        equal(
-            call("delete_by_id", room, key, **options)["ranges"],
-            [{"start_seq": seq, "end_seq": seq}],
-        )
+        equal(call("delete_by_id", room, key, **options)["ranges"], [{"start_seq": seq, "end_seq": seq}])
     equal(call("history", room), [])
 
 
@@ -265,35 +193,19 @@ def test_an_error_says_whether_the_write_was_applied(nodes, call):
         final = refusal(503, "busy", retry_after=3600)  # later than retry_for
         equal(kind_after(refusal(503, "no_leader"), instead(429), final), "Unavailable")
         equal(kind_after(refusal(507, "disk_full")), "Unavailable")
-        for of_a_proxy in (
-            instead(503),
-            instead(524),
-            problem(503, {"code": "upstream"}),
-        ):
+        for of_a_proxy in (instead(503), instead(524), problem(503, {"code": "upstream"})):
             equal(kind_after(of_a_proxy, final), "OutcomeUnknown")
         equal(kind_after(problem(403, {"title": "Forbidden"})), "Denied")
-        equal(
-            kind_after(instead(301, Location=f"/v1/channels/{room}/messages"), final),
-            "Unavailable",
-        )
+        equal(kind_after(instead(301, Location=f"/v1/channels/{room}/messages"), final), "Unavailable")
         equal(kind_after(instead(504), final), "OutcomeUnknown")
-        equal(
-            kind_after(
-                lambda _: (200, b"{}", {"Content-Type": "application/json"}), final
-            ),
-            "OutcomeUnknown",
-        )
+        equal(kind_after(lambda _: (200, b"{}", {"Content-Type": "application/json"}), final), "OutcomeUnknown")
         equal(kind_after(refusal(401, "unauthorized")), "Denied")
         equal(kind_after(instead(504), refusal(401, "unauthorized")), "OutcomeUnknown")
         equal(kind_after(instead(504), refusal(412, "seq_mismatch")), "Conflict")
         equal(kind_after(cut, instead(507)), "OutcomeUnknown")
         faults.append(instead(503, Retry_After=1))
         begun = time.monotonic()
-        check(
-            call(
-                "send", room, "a", from_uid="ann", client_msg_no=call.last["retry_key"]
-            )["duplicate"]
-        )
+        check(call("send", room, "a", from_uid="ann", client_msg_no=call.last["retry_key"])["duplicate"])
         check(time.monotonic() - begun >= 0.99, "no pause for Retry-After")
         equal(payloads(call("history", room)), ["a"])
 
@@ -303,30 +215,15 @@ def test_only_a_node_says_what_exists(nodes, call):
     call.fill(room, 1)
     with proxied(nodes, call) as faults:
         for status in (404, 409, 410, 412, 423):
-            rewritten = problem(
-                status, {"status": 500, "code": "not_found", "detail": ""}
-            )
-            for fault in (
-                instead(status),
-                lambda _: (status, b"", {}),
-                problem(status, {"title": "No"}),
-                rewritten,
-            ):
+            rewritten = problem(status, {"status": 500, "code": "not_found", "detail": ""})
+            for fault in (instead(status), lambda _: (status, b"", {}), problem(status, {"title": "No"}), rewritten):
                 faults += [fault, fault]
-                equal(
-                    [call.error(method, room, 1) for method in ("message", "delete")],
-                    [of_a_proxy] * 2,
-                    status,
-                )
+                equal([call.error(method, room, 1) for method in ("message", "delete")], [of_a_proxy] * 2, status)
         equal(call.error("message", room, 2), ["NotFound", "seq_not_found"])
 
         for status in (400, 404, 409, 412, 413):
             faults += [lost, instead(status)]
-            equal(
-                call.error("send", room, "a", from_uid="ann"),
-                ["OutcomeUnknown", "http_error"],
-                status,
-            )
+            equal(call.error("send", room, "a", from_uid="ann"), ["OutcomeUnknown", "http_error"], status)
 
     class Misrouted(Handler):
         def do_GET(self):
@@ -361,29 +258,18 @@ def test_an_untrusted_address_is_tried_once(nodes, call):
             if len(visits) > 1:
                 super().handle()
 
-    with serving(Untrusted) as port, serving(
-        DownAtFirst
-    ) as other_port, contextlib.ExitStack() as stack:
+    with serving(Untrusted) as port, serving(DownAtFirst) as other_port, contextlib.ExitStack() as stack:
         stack.callback(call.connect, nodes.servers())
         untrusted = [f"https://127.0.0.1:{port}/{n}" for n in range(2)]
         for options in call.transports():
             handshakes.clear()
             call.connect(untrusted, is_direct=False, **options)
-            equal(
-                call.error("request", "POST", "/v1/any"),
-                ["Unavailable", "tls_untrusted"],
-                options,
-            )
-            check(
-                "cert" in call.last["problem"]["detail"].lower(), call.last["problem"]
-            )
+            equal(call.error("request", "POST", "/v1/any"), ["Unavailable", "tls_untrusted"], options)
+            check("cert" in call.last["problem"]["detail"].lower(), call.last["problem"])
             equal(len(handshakes), 2, options)
         call.connect([*untrusted, f"https://127.0.0.1:{other_port}"], is_direct=False)
         equal(call.error("message", "2/any", 1), ["Unavailable", "tls_untrusted"])
-        check(
-            len(visits) > 1,
-            "the call has ended while an address could still have served it",
-        )
+        check(len(visits) > 1, "the call has ended while an address could still have served it")
 
 
 def test_a_large_body_waits_for_the_check_of_its_token(nodes, call):
@@ -403,11 +289,7 @@ def test_a_large_body_waits_for_the_check_of_its_token(nodes, call):
             self.do_GET()
 
     def sent(_):
-        return (
-            201,
-            b'{"message_seq":1,"message_id":"1"}',
-            {"Content-Type": "application/json"},
-        )
+        return 201, b'{"message_seq":1,"message_id":"1"}', {"Content-Type": "application/json"}
 
     with serving(Node) as port, contextlib.ExitStack() as stack:
         stack.callback(call.connect, nodes.servers())
@@ -415,44 +297,23 @@ def test_a_large_body_waits_for_the_check_of_its_token(nodes, call):
         for replies, error, methods in (
             ([refusal(401, "unauthorized")], ["Denied", "unauthorized"], ["GET"]),
             ([lambda _: None] * 9, ["Unavailable", "no_reply"], ["GET"]),
-            (
-                [instead(401), sent],
-                None,
-                ["GET", "POST"],
-            ),  # a proxy that passes only some paths
+            ([instead(401), sent], None, ["GET", "POST"]),  # a proxy that passes only some paths
             ([sent], None, ["POST"]),
-            (
-                [lambda _: None] * 9,
-                ["OutcomeUnknown", "no_reply"],
-                ["POST"],
-            ),  # the token is revoked
+            ([lambda _: None] * 9, ["OutcomeUnknown", "no_reply"], ["POST"]),  # the token is revoked
             ([refusal(401, "unauthorized")], ["Denied", "unauthorized"], ["GET"]),
         ):
             requests.clear()
-            equal(
-                call.error("send", "2/large", "\u20ac" * 22_000, from_uid="ann"), error
-            )
-            equal(
-                sorted(set(requests)), methods
-            )  # a browser may repeat a request by itself
+            equal(call.error("send", "2/large", "\u20ac" * 22_000, from_uid="ann"), error)
+            equal(sorted(set(requests)), methods)  # a browser may repeat a request by itself
 
 
 def fails_for(room, status, code):
     """A fault for a sync: one channel has an error."""
     channel_type, channel_id = room.split("/", 1)
-    entry = {
-        "channel_type": int(channel_type),
-        "channel_id": channel_id,
-        "status": status,
-        "code": code,
-        "detail": "",
-    }
+    entry = {"channel_type": int(channel_type), "channel_id": channel_id, "status": status, "code": code, "detail": ""}
 
     def change(reply):
-        reply["channels"] = [
-            entry,
-            *(one for one in reply["channels"] if one["channel_id"] != channel_id),
-        ]
+        reply["channels"] = [entry, *(one for one in reply["channels"] if one["channel_id"] != channel_id)]
 
     return altered(change)
 
@@ -472,20 +333,11 @@ def test_errors_inside_a_200_and_replies_of_strangers(nodes, call):
     call("feed", call.name, "$store", prefix=rooms[0])
     with proxied(nodes, call) as faults:
         faults.append(fails_for(rooms[0], 403, "forbidden"))
-        equal(
-            (call.error("sync", "$cache", rooms), counts()),
-            (["Denied", "forbidden"], [0, 1]),
-        )
-        faults += [
-            instead(200),
-            fails_for(rooms[0], 503, "no_leader"),
-        ]  # the first is the login page of a network
+        equal((call.error("sync", "$cache", rooms), counts()), (["Denied", "forbidden"], [0, 1]))
+        faults += [instead(200), fails_for(rooms[0], 503, "no_leader")]  # the first is the login page of a network
         equal((call("sync", "$cache", rooms, wait=60), counts()), (rooms[:1], [1, 1]))
         faults.append(instead(404))  # only Lethe can say that the store must be cleared
-        equal(
-            call.error("feed", call.name, "$store", prefix=rooms[0]),
-            ["Unavailable", "http_error"],
-        )
+        equal(call.error("feed", call.name, "$store", prefix=rooms[0]), ["Unavailable", "http_error"])
         equal(payloads(call.last["rows"]), [1])
     call("remove_consumer", call.name)  # later erasures would wait for it
 
@@ -503,18 +355,12 @@ def test_the_clock_of_a_device_only_hides(nodes, call):
         finally:
             call("shift_clock", 0)
 
-    call(
-        "batch", room, [{"payload": n, "from_uid": "ann", "ttl": 3600} for n in (1, 2)]
-    )
+    call("batch", room, [{"payload": n, "from_uid": "ann", "ttl": 3600} for n in (1, 2)])
     equal([shown_at(shift) for shift in (7200, 0, 7200, 0)], [[], [1, 2], [], [1, 2]])
 
     call("send", room, 3, from_uid="ann", ttl=1)
     shown_at(-7200)
-    wait_until(
-        lambda: shown_at(-7200) == [1, 2] == saved(call, room),
-        60,
-        "the expiry reaches a slow device",
-    )
+    wait_until(lambda: shown_at(-7200) == [1, 2] == saved(call, room), 60, "the expiry reaches a slow device")
 
 
 def test_a_channel_that_fails_stops_no_other(nodes, call):
@@ -525,30 +371,18 @@ def test_a_channel_that_fails_stops_no_other(nodes, call):
 
     # Each delete takes the only message of the copy, so a second request must bring the one before it.
     call("delete", good, 9)
-    equal(
-        call.error("sync", "$cache", ["2/" + "\u00e9" * 128, good]),
-        ["Invalid", "bad_channel"],
-    )
-    equal(
-        (saved(call, good), [name for name in call.last["cache"] if len(name) > 100]),
-        ([8], []),
-    )
+    equal(call.error("sync", "$cache", ["2/" + "\u00e9" * 128, good]), ["Invalid", "bad_channel"])
+    equal((saved(call, good), [name for name in call.last["cache"] if len(name) > 100]), ([8], []))
 
     call("delete", good, 8)
     call("send", bad, "too large", from_uid="ann")
-    equal(
-        (call.error("sync", "$cache", [bad, good]), saved(call, good)),
-        (["LetheError", "full"], [7]),
-    )
+    equal((call.error("sync", "$cache", [bad, good]), saved(call, good)), (["LetheError", "full"], [7]))
     call("delete", bad, 2)
 
     with proxied(nodes, call, retry_for=0) as faults:
         call("delete", good, 7)
         faults.append(fails_for(bad, 503, "no_leader"))
-        equal(
-            call("outcomes", "watch", "$cache", [bad, good], count=2),
-            [[good], "no_leader"],
-        )
+        equal(call("outcomes", "watch", "$cache", [bad, good], count=2), [[good], "no_leader"])
         equal((saved(call, bad), saved(call, good)), ([1], [6]))
 
     with proxied(nodes, call) as faults:
@@ -566,15 +400,9 @@ def test_a_copy_that_no_delete_can_reach_is_emptied(nodes, call):
 
     with proxied(nodes, call) as faults:
         faults.append(instead(403))  # a proxy says nothing about the channel
-        equal(
-            (call.error("sync", "$cache", [room]), saved(call, room)),
-            (["Denied", "http_error"], [1, 2]),
-        )
+        equal((call.error("sync", "$cache", [room]), saved(call, room)), (["Denied", "http_error"], [1, 2]))
         faults.append(fails_for(room, 403, "forbidden"))
-        equal(
-            (call("outcomes", "watch", "$cache", [room], count=2), saved(call, room)),
-            ([[room], "forbidden"], []),
-        )
+        equal((call("outcomes", "watch", "$cache", [room], count=2), saved(call, room)), ([[room], "forbidden"], []))
 
     call("sync", "$cache", [room])
     equal((saved(call, room), call.last["cache"][room]["unread_count"]), ([1, 2], 1))
@@ -597,26 +425,18 @@ def test_a_damaged_message_is_reported_after_the_others(nodes, call):
         if call.has_copies:
             faults += [intact, altered(damage)]
             call("sync", "$cache", [room], newest=1)
-            equal(
-                (call.error("load_older", "$cache", room), saved(call, room)),
-                (["Unavailable", "damaged"], [20]),
-            )
+            equal((call.error("load_older", "$cache", room), saved(call, room)), (["Unavailable", "damaged"], [20]))
 
 
 def test_a_feed_starts_again_only_without_its_consumer(nodes, call):
     room, other = f"2/again-{call.name}", f"2/before-{call.name}"
     call.fill(room, 2)
     call("feed", f"again-{call.name}", "$store", prefix=room)
-    call(
-        "feed", f"before-{call.name}", "$store", prefix=other
-    )  # the store has lost its place
+    call("feed", f"before-{call.name}", "$store", prefix=other)  # the store has lost its place
 
     with proxied(nodes, call) as faults:
         faults += [refusal(410, "unknown_history"), instead(404)]
-        equal(
-            call.error("feed", f"again-{call.name}", "$store", prefix=room),
-            ["Unavailable", "http_error"],
-        )
+        equal(call.error("feed", f"again-{call.name}", "$store", prefix=room), ["Unavailable", "http_error"])
     call("feed", f"again-{call.name}", "$store", prefix=room)
     equal(payloads(call.last["rows"]), [1, 2])
 
@@ -635,9 +455,7 @@ def test_a_tail_after_a_reset_learns_of_a_forgotten_channel(nodes, call):
     equal((reset["event"], first["message"]["payload"]), ("reset", 1))
 
     job_id = call("start_delete", room, channel=room, forget_channels=True)["job_id"]
-    wait_until(
-        lambda: call("job", job_id)["state"] == "done", 60, "the channel is forgotten"
-    )
+    wait_until(lambda: call("job", job_id)["state"] == "done", 60, "the channel is forgotten")
     (event,) = call("tail", room, position=first["position"], heartbeat=0.05, take=1)
     equal(event.get("ranges"), [{"start_seq": 1, "end_seq": 3}])
 
@@ -645,55 +463,27 @@ def test_a_tail_after_a_reset_learns_of_a_forgotten_channel(nodes, call):
 def test_history_selects_as_http_does(nodes, call):
     room = f"2/select-{call.name}"
     call.fill(room, 150)
-    for options in (
-        {},
-        {"before_seq": 81},
-        {"after_seq": 0},
-        {"after_seq": 9, "before_seq": 140},
-        {"since": 10**12},
-    ):
+    for options in ({}, {"before_seq": 81}, {"after_seq": 0}, {"after_seq": 9, "before_seq": 140}, {"since": 10**12}):
         for limit in (5, 120):
             query = urllib.parse.urlencode({**options, "limit": limit})
-            page = (
-                nodes.node(1)
-                .insist("GET", f"/v1/channels/{room}/messages?{query}")
-                .json
-            )
-            equal(
-                payloads(call("history", room, limit=limit, **options)),
-                payloads(page["messages"]),
-                query,
-            )
+            page = nodes.node(1).insist("GET", f"/v1/channels/{room}/messages?{query}").json
+            equal(payloads(call("history", room, limit=limit, **options)), payloads(page["messages"]), query)
     requests = []
     with proxied(nodes, call, requests):
-        equal(
-            payloads(call("history", room, newest_first=True, take=3)), [150, 149, 148]
-        )
-    equal(
-        [target.rpartition("limit=")[2] for _, target, _ in requests],
-        ["16"],
-        "a caller that stops has read little",
-    )
+        equal(payloads(call("history", room, newest_first=True, take=3)), [150, 149, 148])
+    equal([target.rpartition("limit=")[2] for _, target, _ in requests], ["16"], "a caller that stops has read little")
     for options in ({}, {"limit": 120}, {"limit": 120, "newest_first": True}):
         seq = call("history", room, **options)[60]["message_seq"]
         position = call.last["position"]
         call("delete", room, seq)
-        equal(
-            call("tail", room, position=position, take=1)[0]["ranges"],
-            [{"start_seq": seq, "end_seq": seq}],
-        )
+        equal(call("tail", room, position=position, take=1)[0]["ranges"], [{"start_seq": seq, "end_seq": seq}])
 
 
 def test_search_goes_on_by_itself(nodes, call):
     prefix, start = f"2/search-{call.name}/", int(time.time() - 3600) * 1000
     rooms, texts = [prefix + "a", prefix + "b"], ["Иголка"] + ["hay"] * 99
     messages = [
-        {
-            "channel": rooms[n % 2],
-            "payload": {"text": text, "kind": "note"},
-            "from_uid": text,
-            "timestamp": start + n,
-        }
+        {"channel": rooms[n % 2], "payload": {"text": text, "kind": "note"}, "from_uid": text, "timestamp": start + n}
         for n, text in enumerate(texts)
     ]
     call("send_many", messages)
@@ -706,11 +496,7 @@ def test_search_goes_on_by_itself(nodes, call):
     equal(found(["note"], channels=rooms, since=start + 3, before=start + 5), [4, 3])
     equal(found(["note"], prefix=prefix, from_uid="Иголка"), [0])
     equal(found(["note"], prefix=prefix, payload_member="text"), [])
-    for words, options in (
-        ([], {"prefix": prefix}),
-        (["a"], {}),
-        (["a"], {"channels": []}),
-    ):
+    for words, options in ([], {"prefix": prefix}), (["a"], {}), (["a"], {"channels": []}):
         equal(call.error("search", words, **options), ["Invalid", "bad_parameter"])
 
     def with_small_budget(_method, target, body):
@@ -720,15 +506,8 @@ def test_search_goes_on_by_itself(nodes, call):
     requests = []
     with proxied(nodes, call, requests, fault_for=with_small_budget):
         [hit] = call("search", ["иголка"], prefix=prefix)
-    equal(
-        (hit["channel"], hit["message_seq"], hit["payload"]),
-        (rooms[0], 1, messages[0]["payload"]),
-    )
-    check(
-        len(requests) > 3
-        and {target for _, target, _ in requests} == {"/v1/messages:search"},
-        requests,
-    )
+    equal((hit["channel"], hit["message_seq"], hit["payload"]), (rooms[0], 1, messages[0]["payload"]))
+    check(len(requests) > 3 and {target for _, target, _ in requests} == {"/v1/messages:search"}, requests)
 
 
 def test_payloads_keep_their_digits_or_are_refused(nodes, call):
@@ -740,72 +519,32 @@ def test_payloads_keep_their_digits_or_are_refused(nodes, call):
         '{"text":"\U0001f600 \\\\\\" 1e999"}',
     ]
     for at, text in enumerate(texts):
-        body = '{"payload":%s,"payload_encoding":"json","client_msg_no":"%d"}' % (
-            text,
-            at,
-        )
+        body = '{"payload":%s,"payload_encoding":"json","client_msg_no":"%d"}' % (text, at)
         nodes.node(1).insist("POST", f"/v1/channels/{source}/messages", body.encode())
     call("sync", "$cache", [source])
     call("send_again", source, target)
-    stored = (
-        nodes.node(1).insist("GET", f"/v1/channels/{target}/messages").body.decode()
-    )
-    equal(
-        [stored.count(f'"payload":{text},') for text in texts],
-        [2] * len(texts),
-        stored[:600],
-    )
-    for payload, reason in (
-        ("$half", "half of a character"),
-        ("$nan", "finite"),
-        ("$set", "et"),
-    ):
-        equal(
-            call.error("send", target, payload, from_uid="ann"), ["Invalid", "bad_json"]
-        )
-        check(
-            reason in call.last["text"] and "secret" not in call.last["text"],
-            call.last["text"],
-        )
+    stored = nodes.node(1).insist("GET", f"/v1/channels/{target}/messages").body.decode()
+    equal([stored.count(f'"payload":{text},') for text in texts], [2] * len(texts), stored[:600])
+    for payload, reason in (("$half", "half of a character"), ("$nan", "finite"), ("$set", "et")):
+        equal(call.error("send", target, payload, from_uid="ann"), ["Invalid", "bad_json"])
+        check(reason in call.last["text"] and "secret" not in call.last["text"], call.last["text"])
 
 
 def test_a_send_that_stores_nothing_fails(nodes, call):
     room = f"2/nothing-{call.name}"
     call("send", room, "a", from_uid="ann", client_msg_no="key")
     call("delete", room, 1)
-    equal(
-        call.error("send", room, "b", from_uid="ann", client_msg_no="key"),
-        ["AlreadyDeleted", "already_deleted"],
-    )
-    messages = [
-        {"payload": "b", "from_uid": "ann", "client_msg_no": "key"},
-        {"payload": "c", "from_uid": "ann"},
-    ]
+    equal(call.error("send", room, "b", from_uid="ann", client_msg_no="key"), ["AlreadyDeleted", "already_deleted"])
+    messages = [{"payload": "b", "from_uid": "ann", "client_msg_no": "key"}, {"payload": "c", "from_uid": "ann"}]
     equal(call.error("batch", room, messages), ["AlreadyDeleted", "already_deleted"])
     equal(call.error("message", room, 1), ["NotFound", "seq_deleted"])
-    messages = [
-        {"channel": room, "payload": "d", "from_uid": "ann", "ttl": ttl}
-        for ttl in (3600, 0)
-    ]
+    messages = [{"channel": room, "payload": "d", "from_uid": "ann", "ttl": ttl} for ttl in (3600, 0)]
     equal(call.error("send_many", messages), ["Incomplete", "bad_parameter"])
     equal([one["status"] for one in call.last["problem"]["results"]], [201, 400])
     with proxied(nodes, call) as faults:
-        faults.append(
-            altered(
-                lambda reply: reply["results"][0].update(
-                    status=503, code="no_leader", detail=""
-                )
-            )
-        )
-        check(
-            call("send_many", [{"channel": room, "payload": "e", "from_uid": "ann"}])[
-                0
-            ]["duplicate"]
-        )
-    messages = [
-        {"channel": name, "payload": "f", "from_uid": "ann"}
-        for name in ("2/..", room, "2/" + "x" * 256)
-    ]
+        faults.append(altered(lambda reply: reply["results"][0].update(status=503, code="no_leader", detail="")))
+        check(call("send_many", [{"channel": room, "payload": "e", "from_uid": "ann"}])[0]["duplicate"])
+    messages = [{"channel": name, "payload": "f", "from_uid": "ann"} for name in ("2/..", room, "2/" + "x" * 256)]
     equal(call.error("send_many", messages), ["Incomplete", "bad_channel"])
     equal([one["status"] for one in call.last["problem"]["results"]], [400, 201, 400])
     equal(payloads(call("history", room)), ["c", "d", "e", "f"])
@@ -815,9 +554,7 @@ def check_certificate(nodes, call, text, salt=None, *names):
     """An auditor must accept what a client returns."""
     path = pathlib.Path(nodes.directory, f"certificate-{call.name}")
     keys = retry(
-        lambda: run([LETHECTL, "key", "list", "--server", nodes.servers()])[1],
-        60,
-        "all nodes tell their keys",
+        lambda: run([LETHECTL, "key", "list", "--server", nodes.servers()])[1], 60, "all nodes tell their keys"
     )
     for suffix, content in (("", text), (".salt", f"{salt}\n"), (".keys", keys)):
         pathlib.Path(f"{path}{suffix}").write_text(content, encoding="utf-8")
@@ -829,74 +566,35 @@ def test_deletes_and_their_proof(nodes, call):
     time_of_first = call.fill(room, 10)[0]["timestamp"]
     etag = call("channel", room)["etag"]
     equal(call("delete_range", room, 2, 4, dry_run=True)["deleted_count"], 3)
-    delete_id = call(
-        "delete_range", room, 9, 99, clamp=True, erase=True, if_match=etag
-    )["delete_id"]
+    delete_id = call("delete_range", room, 9, 99, clamp=True, erase=True, if_match=etag)["delete_id"]
     equal(call.error("clear", room, if_match=etag)[0], "Conflict")
     equal(payloads(call("history", room)), list(range(1, 9)))
-    check(
-        call("delete_status", delete_id, wait_for="purged", wait=120)[
-            "purged_everywhere"
-        ]
-    )
+    check(call("delete_status", delete_id, wait_for="purged", wait=120)["purged_everywhere"])
     check_certificate(nodes, call, call("certificate", delete_id, wait=120))
     with proxied(nodes, call) as faults:
         faults += [intact, lost, instead(507)]
         equal(call.error("clear", room, keep=6)[0], "OutcomeUnknown")
         equal(call.last["problem"]["ranges"], [{"start_seq": 1, "end_seq": 2}])
-    equal(
-        call("delete_before", room, "2001-02-03", dry_run=True)["before_timestamp"],
-        981158400000,
-    )
+    equal(call("delete_before", room, "2001-02-03", dry_run=True)["before_timestamp"], 981158400000)
     equal(call("delete_before", room, time_of_first + 3600000)["deleted_count"], 6)
 
 
 def test_erasure_by_selector(_nodes, call):
-    user, inside, outside = (
-        f"selected-{call.name}",
-        f"7/{call.name}-in",
-        f"7/{call.name}-out",
-    )
+    user, inside, outside = f"selected-{call.name}", f"7/{call.name}-in", f"7/{call.name}-out"
     call.fill(outside, 1, user)
     for _ in range(2):  # the second erasure is a new one
         call.fill(inside, 2, user)
         call("erase", user, prefix=inside)
-        equal(
-            [one["channel"] for one in call("export", {"$users": [user, "other"]})],
-            [outside],
-        )
+        equal([one["channel"] for one in call("export", {"$users": [user, "other"]})], [outside])
     equal(call.last["unmatched"], ["other"])
     for method in "count", "start_delete", "erase":
         call.fill(inside, 1, user)
-        equal(
-            call(method, {"$users": [user, "other"]}, prefix=inside)[
-                "unmatched_from_uids"
-            ],
-            ["other"],
-            method,
-        )
-    for users in (
-        None,
-        {"$users": []},
-        [user, "other"],
-        {"channel": outside},
-        {user: 1},
-        True,
-    ):
+        equal(call(method, {"$users": [user, "other"]}, prefix=inside)["unmatched_from_uids"], ["other"], method)
+    for users in (None, {"$users": []}, [user, "other"], {"channel": outside}, {user: 1}, True):
         for method in ("erase", "start_delete", "export", "count"):
-            equal(
-                call.error(method, users, prefix=outside),
-                ["Invalid", "bad_parameter"],
-                (method, users),
-            )
-    for users, options in (
-        (user, {"before": None}),
-        ("$anyone", {}),
-        ("$anyone", {"all": "false"}),
-    ):
-        equal(
-            call.error("count", users, **options), ["Invalid", "bad_parameter"], options
-        )
+            equal(call.error(method, users, prefix=outside), ["Invalid", "bad_parameter"], (method, users))
+    for users, options in ((user, {"before": None}), ("$anyone", {}), ("$anyone", {"all": "false"})):
+        equal(call.error("count", users, **options), ["Invalid", "bad_parameter"], options)
     equal(call.error("clear", outside, keep=None), ["Invalid", "bad_parameter"])
     equal(call("count", "$anyone", channel=outside)["message_count"], 1)
 
@@ -904,14 +602,7 @@ def test_erasure_by_selector(_nodes, call):
 def fill_by_hour(call, room, user, count):
     """Sends the payloads 0 to count - 1, an hour apart, and the last one an hour ago. Returns their times."""
     times = [int(time.time() - 3600 * (count - n)) * 1000 for n in range(count)]
-    call(
-        "batch",
-        room,
-        [
-            {"payload": n, "from_uid": user, "timestamp": at}
-            for n, at in enumerate(times)
-        ],
-    )
+    call("batch", room, [{"payload": n, "from_uid": user, "timestamp": at} for n, at in enumerate(times)])
     return times
 
 
@@ -919,27 +610,14 @@ def test_a_delete_between_two_times(nodes, call):
     room = f"2/between-{call.name}"
     times = fill_by_hour(call, room, "ann", 6)
     equal(call("delete_since", room, times[1], dry_run=True)["deleted_count"], 5)
-    for since, options in (
-        (times[1], {"before": None}),
-        (None, {}),
-        (-3600000, {}),
-        (times[1], {"before": times[1]}),
-    ):
-        equal(
-            call.error("delete_since", room, since, **options),
-            ["Invalid", "bad_parameter"],
-            (since, options),
-        )
+    for since, options in ((times[1], {"before": None}), (None, {}), (-3600000, {}), (times[1], {"before": times[1]})):
+        equal(call.error("delete_since", room, since, **options), ["Invalid", "bad_parameter"], (since, options))
     call("delete_since", room, times[1], before=times[3])
     equal(payloads(call("history", room)), [0, 3, 4, 5])
 
     def lost_before_a_send(forward):
         forward()
-        nodes.node(1).insist(
-            "POST",
-            f"/v1/channels/{room}/messages",
-            {"payload": "later", "client_msg_no": "1"},
-        )
+        nodes.node(1).insist("POST", f"/v1/channels/{room}/messages", {"payload": "later", "client_msg_no": "1"})
         return 504, b"", {}
 
     with proxied(nodes, call) as faults:
@@ -955,10 +633,7 @@ def test_the_last_hour_of_a_spammer(_nodes, call):
     equal(call("count", user, since=times[2])["message_count"], 2)
     equal(payloads(call("export", user, since=times[1], before=times[3])), [1, 2])
     equal(call.error("start_delete", user, since=None), ["Invalid", "bad_parameter"])
-    for period in (
-        {"since": times[2]},
-        {"before": times[2]},
-    ):  # neither is the erasure of a person
+    for period in ({"since": times[2]}, {"before": times[2]}):  # neither is the erasure of a person
         equal(call.error("erase", user, **period), ["Invalid", "bad_parameter"])
 
     job_id = call("start_delete", user, since=times[2], block=True)["job_id"]
@@ -973,31 +648,16 @@ def test_a_channel_is_kept_longer_than_its_rule(_nodes, call):
     room = f"12/{name}"
     call("set_rule", name, prefix=room, max_messages=2)
     of_the_rule = [{"name": "max_messages", "source": "rule", "rule": name}]
-    equal(
-        call("set_retention", room, max_messages=9)["in_force"]["sources"], of_the_rule
-    )
-    equal(
-        call("set_retention", room, override_rules=True)["in_force"]["max_messages"],
-        None,
-    )
+    equal(call("set_retention", room, max_messages=9)["in_force"]["sources"], of_the_rule)
+    equal(call("set_retention", room, override_rules=True)["in_force"]["max_messages"], None)
     call.fill(room, 5)
     equal(call.error("set_retention", room, max_messages=9)[0], "Conflict")
-    equal(
-        call("set_retention", room, max_messages=9, override_rules=False, dry_run=True)[
-            "message_count"
-        ],
-        3,
-    )
+    equal(call("set_retention", room, max_messages=9, override_rules=False, dry_run=True)["message_count"], 3)
     equal(call("remove_retention", room, dry_run=True)["message_count"], 3)
-    equal(
-        (call("retention", room)["override_rules"], len(call("history", room))),
-        (True, 5),
-    )
+    equal((call("retention", room)["override_rules"], len(call("history", room))), (True, 5))
 
     equal(call("remove_retention", room)["in_force"]["sources"], of_the_rule)
-    wait_until(
-        lambda: payloads(call("history", room)) == [4, 5], 60, "the rule applies again"
-    )
+    wait_until(lambda: payloads(call("history", room)) == [4, 5], 60, "the rule applies again")
     call("remove_rule", name)
 
 
@@ -1008,31 +668,12 @@ def test_a_read_of_given_seqs(nodes, call):
     equal(payloads(call("history", room, seqs=[30, 7, 2, 30, 99])), [2, 30])
     equal(len(call("history", room, seqs=list(range(1, 1001)))), 39)
     equal(call("history", room, seqs=[]), [])
-    for options in (
-        {"seqs": None},
-        {"seqs": ["1,2"]},
-        {"seqs": [1], "limit": 1},
-        {"seqs": [1], "newest_first": True},
-    ):
-        equal(
-            call.error("history", room, **options),
-            ["Invalid", "bad_parameter"],
-            options,
-        )
+    for options in ({"seqs": None}, {"seqs": ["1,2"]}, {"seqs": [1], "limit": 1}, {"seqs": [1], "newest_first": True}):
+        equal(call.error("history", room, **options), ["Invalid", "bad_parameter"], options)
 
     with proxied(nodes, call) as faults:
-        faults.append(
-            altered(
-                lambda page: page.update(
-                    damaged=[{"start_seq": 1, "end_seq": 1}], messages=[]
-                )
-            )
-        )
-        equal(
-            call.error("history", room, seqs=[1]),
-            ["Unavailable", "damaged"],
-            "it must not look deleted",
-        )
+        faults.append(altered(lambda page: page.update(damaged=[{"start_seq": 1, "end_seq": 1}], messages=[])))
+        equal(call.error("history", room, seqs=[1]), ["Unavailable", "damaged"], "it must not look deleted")
 
 
 def test_a_query_arrives_as_it_was_meant(_nodes, call):
@@ -1043,17 +684,8 @@ def test_a_query_arrives_as_it_was_meant(_nodes, call):
         equal([one["channel"] for one in call("channels", room)], [room])
 
     path = f"/v1/channels/{urllib.parse.quote(rooms[0])}/messages/1"
-    check(
-        call("request", "DELETE", path + "?dry_run=true", query={"reason": "a b"})[
-            "dry_run"
-        ]
-    )
-    equal(
-        call.error(
-            "request", "DELETE", path + "?reason=case#7", query={"dry_run": True}
-        )[0],
-        "Invalid",
-    )
+    check(call("request", "DELETE", path + "?dry_run=true", query={"reason": "a b"})["dry_run"])
+    equal(call.error("request", "DELETE", path + "?reason=case#7", query={"dry_run": True})[0], "Invalid")
     equal(len(call("history", rooms[0])), 1)
 
 
@@ -1062,26 +694,14 @@ def test_a_condition_survives_a_proxy(nodes, call):
     call.fill(room, 1)
     etag = call("channel", room)["etag"]
     with proxied(nodes, call) as faults:
-        faults += [
-            with_headers(ETag=f"W/{etag}"),
-            intact,
-        ]  # as nginx with gzip; then without the header
+        faults += [with_headers(ETag=f"W/{etag}"), intact]  # as nginx with gzip; then without the header
         equal(call("channel", room)["etag"], etag)
-        equal(
-            call.error("clear", room, if_match=call("channel", room)["etag"]),
-            ["Invalid", "bad_parameter"],
-        )
+        equal(call.error("clear", room, if_match=call("channel", room)["etag"]), ["Invalid", "bad_parameter"])
 
 
 def test_an_erasure_in_an_unknown_state_fails(nodes, call):
-    with proxied(
-        nodes,
-        call,
-        fault_for=lambda *_: altered(lambda erasure: erasure.update(state="archived")),
-    ):
-        equal(
-            call.error("erase", f"unknown-{call.name}"), ["OutcomeUnknown", "conflict"]
-        )
+    with proxied(nodes, call, fault_for=lambda *_: altered(lambda erasure: erasure.update(state="archived"))):
+        equal(call.error("erase", f"unknown-{call.name}"), ["OutcomeUnknown", "conflict"])
         job_id = call.last["job_id"]
     check(call("job_certificate", job_id, wait=120))
 
@@ -1089,63 +709,33 @@ def test_an_erasure_in_an_unknown_state_fails(nodes, call):
 def test_a_case_closes_when_its_consumers_have_confirmed(nodes: Any, call: Any) -> None:
     user = f"case-{call.name}"
     own, consumer = f"12/own/{user}/", f"/v1/consumers/{user}"
-    for room, sender in (
-        (own + "1", user),
-        (own + "2", "agent"),
-        (f"13/{user}", user),
-        (f"12/own/{user}x/1", "agent"),
-    ):
+    for room, sender in ((own + "1", user), (own + "2", "agent"), (f"13/{user}", user), (f"12/own/{user}x/1", "agent")):
         call.fill(room, 1, sender)
-    equal(
-        sorted(one["channel"] for one in call("export", user, own_prefix=own)),
-        [own + "1", own + "2", f"13/{user}"],
-    )
+    equal(sorted(one["channel"] for one in call("export", user, own_prefix=own)), [own + "1", own + "2", f"13/{user}"])
     equal(call("count", user, own_prefix=own)["own_channels"]["message_count"], 2)
     for wrong in (own[:-1], "12/own/", "12/", None):
         equal(call.error("erase", user, own_prefix=wrong)[0], "Invalid", wrong)
-    equal(
-        call("count", user, own_prefix="12/own/x/", force_prefix=True)["message_count"],
-        2,
-    )
+    equal(call("count", user, own_prefix="12/own/x/", force_prefix=True)["message_count"], 2)
 
-    nodes.node(1).insist(
-        "PUT", consumer, {"channel_type": 12, "channel_prefix": own[3:]}, expect=200
-    )
+    nodes.node(1).insist("PUT", consumer, {"channel_type": 12, "channel_prefix": own[3:]}, expect=200)
     salt = None
 
     def waits_only_for_the_consumer() -> bool:
         nonlocal salt
-        equal(
-            call.error("erase", user, own_prefix=own, salt=salt, wait=0)[0],
-            "OutcomeUnknown",
-        )
+        equal(call.error("erase", user, own_prefix=own, salt=salt, wait=0)[0], "OutcomeUnknown")
         salt = call.last["salt"]
-        return (
-            bool(call.last.get("erasure"))
-            and f"consumer {user} has not" in call.last["problem"]["detail"]
-        )
+        return bool(call.last.get("erasure")) and f"consumer {user} has not" in call.last["problem"]["detail"]
 
     try:
         wait_until(waits_only_for_the_consumer, 120, "the nodes have purged", pause=0.3)
     finally:
         call("remove_consumer", user)
     erasure = call("erase", user, own_prefix=own, salt=salt)
-    equal(
-        [
-            erasure[name]
-            for name in ("message_count", "newer_message_count", "repeated")
-        ],
-        [3, 0, True],
-    )
+    equal([erasure[name] for name in ("message_count", "newer_message_count", "repeated")], [3, 0, True])
     for text in erasure["certificate"], call("job_certificate", erasure["job_id"]):
         equal(json.loads(text)["own_channels"]["total"]["message_count"], 2)
-        check_certificate(
-            nodes, call, text, salt, "--from-uid", user, "--own-prefix", own[3:]
-        )
-    equal(
-        [one["channel"] for one in call("channels", f"12/own/{user}")],
-        [f"12/own/{user}x/1"],
-    )
+        check_certificate(nodes, call, text, salt, "--from-uid", user, "--own-prefix", own[3:])
+    equal([one["channel"] for one in call("channels", f"12/own/{user}")], [f"12/own/{user}x/1"])
 
 
 def test_a_legal_hold(_nodes, call):
@@ -1153,27 +743,13 @@ def test_a_legal_hold(_nodes, call):
     room = f"10/{name}"
     call.fill(room, 3, name)
     call.fill(f"11/{name}", 1, name)
-    call(
-        "request",
-        "PUT",
-        f"/v1/admin/holds/{name}",
-        body={"channel_type": 10, "channel_id": name, "reason": "a case"},
-    )
+    call("request", "PUT", f"/v1/admin/holds/{name}", body={"channel_type": 10, "channel_id": name, "reason": "a case"})
     equal(call.error("delete", room, 1), ["Held", "held"])
     equal(call.error("clear", room), ["Held", "held"])
     equal(call.error("edit", room, 1, "a", expected_version=1), ["Held", "held"])
-    equal(
-        (call.error("erase", name), call.last["problem"]["held_message_count"]),
-        (["Held", "held"], 3),
-    )
+    equal((call.error("erase", name), call.last["problem"]["held_message_count"]), (["Held", "held"], 3))
     equal(call("count", name)["message_count"], 3)
-    call(
-        "request",
-        "DELETE",
-        f"/v1/admin/holds/{name}",
-        query={"reason": "closed"},
-        repeatable=True,
-    )
+    call("request", "DELETE", f"/v1/admin/holds/{name}", query={"reason": "closed"}, repeatable=True)
     call("erase", name)
     equal(call("count", name)["message_count"], 0)
 
@@ -1183,54 +759,29 @@ def export_of_several_requests(nodes, call):
     for at in range(6):
         body = {"payload": str(at) * 1000000, "client_msg_no": str(at)}
         nodes.node(1).insist("POST", f"/v1/channels/{room}/messages", body)
-    equal(
-        [one["payload"][0] for one in call("export", "$anyone", channel=room)],
-        list("012345"),
-    )
+    equal([one["payload"][0] for one in call("export", "$anyone", channel=room)], list("012345"))
     call("clear", room)
 
 
 def test_only_an_erasure_of_an_empty_channel_reaches_the_delete_log(_nodes, call):
     room = f"2/cleared-twice-{call.name}"
-    equal(
-        call("clear", room, erase=True)["delete_id"],
-        None,
-        "a channel that has never had a message",
-    )
+    equal(call("clear", room, erase=True)["delete_id"], None, "a channel that has never had a message")
     call("send", room, "a", from_uid="ann")
     call("delete", room, 1)
     cleared = call("clear", room)
-    equal(
-        (cleared["deleted_count"], cleared["delete_id"], cleared["dry_run"]),
-        (0, None, False),
-    )
+    equal((cleared["deleted_count"], cleared["delete_id"], cleared["dry_run"]), (0, None, False))
     erased = call("clear", room, erase=True)
-    equal(
-        (erased["deleted_count"], erased["delete_id"]),
-        (0, call("deletes", room)[-1]["delete_id"]),
-    )
+    equal((erased["deleted_count"], erased["delete_id"]), (0, call("deletes", room)[-1]["delete_id"]))
 
 
 def test_request_repeats_only_what_is_safe(nodes, call):
     path = f"/v1/channels/2/request-{call.name}/messages"
     with proxied(nodes, call) as faults:
         faults += [refusal(503, "no_leader"), lost]
-        equal(
-            call.error("request", "POST", path, body={"payload": "a"})[0],
-            "OutcomeUnknown",
-        )
+        equal(call.error("request", "POST", path, body={"payload": "a"})[0], "OutcomeUnknown")
         faults += [lost, intact, lost]
-        call(
-            "request",
-            "POST",
-            path,
-            body={"payload": "b", "client_msg_no": "1"},
-            repeatable=True,
-        )
-        equal(
-            payloads(call("request", "GET", path, query={"limit": 5})["messages"]),
-            ["a", "b"],
-        )
+        call("request", "POST", path, body={"payload": "b", "client_msg_no": "1"}, repeatable=True)
+        equal(payloads(call("request", "GET", path, query={"limit": 5})["messages"]), ["a", "b"])
     check("lethe_" in call("request", "GET", "/metrics"))
 
 
@@ -1248,13 +799,7 @@ def test_inbox_and_scrolling_are_one_copy(_nodes, call):
     call("mark_read", "$cache", room, 10)
     check(call.last["cache"][room]["unread_is_lower_bound"])
     after_sync()
-    equal(
-        [
-            call.last["cache"][room][name]
-            for name in ("unread_count", "unread_is_lower_bound")
-        ],
-        [50, False],
-    )
+    equal([call.last["cache"][room][name] for name in ("unread_count", "unread_is_lower_bound")], [50, False])
 
     call("delete", room, [52, 57])
     call("edit", room, 53, 530, expected_version=1)
@@ -1281,17 +826,10 @@ def test_an_unread_count_that_is_a_lower_bound(nodes, call):
 
     def count_after_sync():
         changed = call("sync", "$cache", [room], newest=1)
-        return changed, *(
-            call.last["cache"][room][name]
-            for name in ("unread_count", "unread_is_lower_bound")
-        )
+        return changed, *(call.last["cache"][room][name] for name in ("unread_count", "unread_is_lower_bound"))
 
     for _ in range(5):
-        nodes.node(1).insist(
-            "POST",
-            f"/v1/channels/{room}/messages:batch",
-            {"messages": [{"payload": ""}] * 1000},
-        )
+        nodes.node(1).insist("POST", f"/v1/channels/{room}/messages:batch", {"messages": [{"payload": ""}] * 1000})
     call("delete", room, [*range(2, 5000, 2), 4999])
     call("mark_read", "$cache", room, 2500)
     equal(count_after_sync(), ([room], 1001, True))
@@ -1299,9 +837,7 @@ def test_an_unread_count_that_is_a_lower_bound(nodes, call):
     call("mark_read", "$cache", room, 4000)
     equal(count_after_sync(), ([room], 500, False))
     call("delete", room, 4997)
-    call(
-        "mark_read", "$cache", room, 4996
-    )  # the copy cannot know that the next message is deleted
+    call("mark_read", "$cache", room, 4996)  # the copy cannot know that the next message is deleted
     check(call.last["cache"][room]["unread_is_lower_bound"])
     equal(count_after_sync(), ([room], 1, False))
 
@@ -1311,11 +847,7 @@ def test_a_tail_resumes_at_each_event(_nodes, call):
 
     def next_event(position):
         (event,) = call("tail", room, position=position, heartbeat=0.05, take=1)
-        seq = (
-            event["ranges"][0]["start_seq"]
-            if "ranges" in event
-            else event.get("message", {}).get("message_seq")
-        )
+        seq = event["ranges"][0]["start_seq"] if "ranges" in event else event.get("message", {}).get("message_seq")
         return event["position"], (event["event"], seq)
 
     call.fill(room, 3)
@@ -1341,15 +873,8 @@ def many_open_rooms(nodes, call):
     call.connect(nodes.node(1).address, retry_for=0)
     try:
         for as_tabs in (False, True):
-            tails = call(
-                "send_to_open_rooms",
-                [f"8/{call.name}-{as_tabs}-{n}" for n in range(8)],
-                as_tabs=as_tabs,
-            )
-            equal(
-                [payloads(event["message"] for event in tail) for tail in tails],
-                [["first", "second"]] * 8,
-            )
+            tails = call("send_to_open_rooms", [f"8/{call.name}-{as_tabs}-{n}" for n in range(8)], as_tabs=as_tabs)
+            equal([payloads(event["message"] for event in tail) for tail in tails], [["first", "second"]] * 8)
     finally:
         call.connect(nodes.servers())
 
@@ -1360,38 +885,19 @@ def kills_and_pauses(nodes, drivers):
 
     def work(call, number):
         room = f"4/{call.name}"
-        kept, gone = (
-            one["message_seq"]
-            for one in call("batch", room, [{"payload": 0, "from_uid": "ann"}] * 2)
-        )
+        kept, gone = (one["message_seq"] for one in call("batch", room, [{"payload": 0, "from_uid": "ann"}] * 2))
         call("edit", room, kept, number, expected_version=1)
         call("delete", room, gone)
         call("send", f"5/{call.name}", number, from_uid="ann")
         equal(copies_of(call), (ROUNDS[:number],) * 2, call.name)
 
-    with concurrent.futures.ThreadPoolExecutor(
-        2 * len(drivers)
-    ) as pool, contextlib.ExitStack() as stack:
+    with concurrent.futures.ThreadPoolExecutor(2 * len(drivers)) as pool, contextlib.ExitStack() as stack:
         tails = []
         for call in drivers:
-            follower = ProcessDriver(
-                stack,
-                {"python": "plain", "typescript": "node", "go": "go"}[call.language],
-            )
+            follower = ProcessDriver(stack, {"python": "plain", "typescript": "node", "go": "go"}[call.language])
             for client in (call, follower):
-                client.connect(
-                    nodes.servers(), timeout=2
-                )  # each request to a paused node takes this long
-            tails.append(
-                pool.submit(
-                    follower,
-                    "tail",
-                    f"5/{call.name}",
-                    after_seq=0,
-                    heartbeat=2,
-                    take=len(ROUNDS),
-                )
-            )
+                client.connect(nodes.servers(), timeout=2)  # each request to a paused node takes this long
+            tails.append(pool.submit(follower, "tail", f"5/{call.name}", after_seq=0, heartbeat=2, take=len(ROUNDS)))
         for number, node in zip(ROUNDS, nodes.nodes * 2):
             is_kill = number <= len(ROUNDS) // 2
             (node.kill if is_kill else node.pause)()
@@ -1401,18 +907,14 @@ def kills_and_pauses(nodes, drivers):
                 (node.start if is_kill else node.resume)()
             node.wait_ready()
         for call, tail in zip(drivers, tails):
-            equal(
-                payloads(event["message"] for event in tail.result()), ROUNDS, call.name
-            )
+            equal(payloads(event["message"] for event in tail.result()), ROUNDS, call.name)
             equal(payloads(call("history", f"4/{call.name}")), ROUNDS, call.name)
 
 
 def copies_of(call):
     call("sync", "$cache", [f"4/{call.name}"])
     call("feed", call.name, "$store", prefix=f"4/{call.name}")
-    return payloads(call.last["cache"][f"4/{call.name}"]["messages"]), sorted(
-        payloads(call.last["rows"])
-    )
+    return payloads(call.last["cache"][f"4/{call.name}"]["messages"]), sorted(payloads(call.last["rows"]))
 
 
 def restore(nodes, drivers):
@@ -1422,13 +924,7 @@ def restore(nodes, drivers):
         os.path.join(nodes.directory, "restored"),
         nodes.node(1),
     )
-    retry(
-        lambda: run(
-            [LETHECTL, "backup", "--file", backup, "--server", nodes.servers()]
-        ),
-        60,
-        "a backup",
-    )
+    retry(lambda: run([LETHECTL, "backup", "--file", backup, "--server", nodes.servers()]), 60, "a backup")
     for call in drivers:
         call("sync", "$cache", [f"5/{call.name}"])
         call("send", f"4/{call.name}", 7, from_uid="ann")
@@ -1441,11 +937,6 @@ def restore(nodes, drivers):
     node.start().wait_ready()
     for call in drivers:
         call.connect(node.address)
-        events = call(
-            "tail",
-            f"5/{call.name}",
-            position=call.last["cache"][f"5/{call.name}"]["position"],
-            take=2,
-        )
+        events = call("tail", f"5/{call.name}", position=call.last["cache"][f"5/{call.name}"]["position"], take=2)
         equal([one["event"] for one in events], ["reset", "message"], call.name)
         equal(copies_of(call), (ROUNDS,) * 2, call.name)

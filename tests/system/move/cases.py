@@ -64,15 +64,8 @@ def test_bad_rows_are_named_before_a_room_is_locked(servers):
         for room, change in enumerate(changes, 1):
             chat.sql(f"UPDATE messages SET {change} WHERE id = {3 * room + 2}")
         check_refused(chat, f"{len(changes)} rooms cannot move")
-        for room, (line, text) in enumerate(
-            zip(chat.mover("check", code=1).splitlines(), changes.values()), 1
-        ):
-            check(
-                line.startswith(f"room {room}: ")
-                and text in line
-                and line.endswith(f"id {3 * room + 2}"),
-                line,
-            )
+        for room, (line, text) in enumerate(zip(chat.mover("check", code=1).splitlines(), changes.values()), 1):
+            check(line.startswith(f"room {room}: ") and text in line and line.endswith(f"id {3 * room + 2}"), line)
 
 
 def test_many_bad_rows_get_a_short_report(servers):
@@ -81,25 +74,11 @@ def test_many_bad_rows_get_a_short_report(servers):
             """INSERT INTO messages (room, sender, sent_at, body)
                SELECT 1, repeat('a', 300 + n), '2021-01-01', '' FROM generate_series(1, 100) n"""
         )
-        equal(
-            len(
-                chat.mover(
-                    "check", code=1, says=["other causes: id 17, ", "and 80 more"]
-                ).splitlines()
-            ),
-            12,
-        )
+        equal(len(chat.mover("check", code=1, says=["other causes: id 17, ", "and 80 more"]).splitlines()), 12)
 
 
 def test_bad_views_are_refused(servers):
-    columns = {
-        "room": "room",
-        "id": "id",
-        "position": "id",
-        "sender": "sender",
-        "sent_at": "sent_at",
-        "body": "body",
-    }
+    columns = {"room": "room", "id": "id", "position": "id", "sender": "sender", "sent_at": "sent_at", "body": "body"}
     cases = [
         ({"position": "1"}, 1, "the same as that of another message"),
         ({"position": "nullif(id, 2)"}, 1, "position is NULL"),
@@ -108,32 +87,18 @@ def test_bad_views_are_refused(servers):
         ({"body": "nullif(body, body)"}, 1, "body is NULL"),
         ({"id": "nullif(id, 2)"}, 1, "id is NULL"),
         ({"id": "id / 2"}, 1, "more than one row has this id: id 1"),
-        (
-            {"body": "(repeat('[', id::int * 30) || repeat(']', id::int * 30))::json"},
-            1,
-            "Lethe would refuse it",
-        ),
+        ({"body": "(repeat('[', id::int * 30) || repeat(']', id::int * 30))::json"}, 1, "Lethe would refuse it"),
         ({"body": "'\"\\ud83c\"'::json"}, 1, "Lethe would refuse it"),
         ({"room": "nullif(room, 2)"}, 3, "room is NULL"),
         ({"body": "id"}, 3, "body of lethe_messages is bigint"),
         ({"sent_at": "sent_at::timestamp"}, 3, "AT TIME ZONE"),
         ({"position": None}, 3, "lacks these columns: position"),
-        (
-            {"editedat": "edited_at"},
-            3,
-            "would not move, so put them into body: editedat",
-        ),
+        ({"editedat": "edited_at"}, 3, "would not move, so put them into body: editedat"),
     ]
     with small_chat(servers) as chat:
         for change, code, text in cases:
-            selected = ", ".join(
-                f"{value} AS {name}"
-                for name, value in (columns | change).items()
-                if value
-            )
-            chat.sql(
-                f"DROP VIEW lethe_messages; CREATE VIEW lethe_messages AS SELECT {selected} FROM messages"
-            )
+            selected = ", ".join(f"{value} AS {name}" for name, value in (columns | change).items() if value)
+            chat.sql(f"DROP VIEW lethe_messages; CREATE VIEW lethe_messages AS SELECT {selected} FROM messages")
             check_refused(chat, text, code=code)
         chat.sql("DROP VIEW lethe_messages")
         check_refused(chat, "no view lethe_messages", code=3)
@@ -141,15 +106,9 @@ def test_bad_views_are_refused(servers):
 
 def test_bad_channels_are_refused(servers):
     with small_chat(servers) as chat:
-        names = {
-            "NULL": "returns NULL",
-            "'room' || room": "TYPE/ID",
-            f"'{chat.type}/a'": "also that of room",
-        }
+        names = {"NULL": "returns NULL", "'room' || room": "TYPE/ID", f"'{chat.type}/a'": "also that of room"}
         for name, text in names.items():
-            chat.sql(
-                f"CREATE OR REPLACE FUNCTION lethe_channel(room bigint) RETURNS text RETURN {name}"
-            )
+            chat.sql(f"CREATE OR REPLACE FUNCTION lethe_channel(room bigint) RETURNS text RETURN {name}")
             check_refused(chat, text)
 
 
@@ -165,14 +124,10 @@ def test_a_used_channel_is_refused_for_every_id(servers):
 
 def test_hidden_rows_are_not_taken_for_none(servers):
     with small_chat(servers) as chat:
-        chat.sql(
-            "ALTER TABLE messages ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY"
-        )
+        chat.sql("ALTER TABLE messages ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
         chat.sql("CREATE POLICY own ON messages USING (sender = 'ann')")
         check_refused(chat, "row-level security", code=3)
-        chat.sql(
-            "ALTER TABLE messages DISABLE ROW LEVEL SECURITY; UPDATE messages SET deleted_at = now()"
-        )
+        chat.sql("ALTER TABLE messages DISABLE ROW LEVEL SECURITY; UPDATE messages SET deleted_at = now()")
         check_refused(chat, "no message at all", code=3)
         chat.mover("finish", "--yes", code=3, says=["no message at all"])
 
@@ -184,32 +139,16 @@ def test_rules_and_blocks_that_would_drop_messages_are_refused(servers):
         chat.lethe.remove_rule("month")
 
         add_row(chat, 2, "spammer")
-        chat.lethe.job(
-            chat.lethe.start_delete("spammer", block=True)["job_id"],
-            wait_for="purged",
-            wait=0,
-        )
-        wait_until(
-            lambda: "spammer" in list(chat.lethe.blocks()), PATIENCE, "the block"
-        )
+        chat.lethe.job(chat.lethe.start_delete("spammer", block=True)["job_id"], wait_for="purged", wait=0)
+        wait_until(lambda: "spammer" in list(chat.lethe.blocks()), PATIENCE, "the block")
         check_refused(chat, "room 2: the sender is blocked in Lethe: id 7")
 
 
 def test_bad_commands_and_absent_servers_change_nothing(servers):
     with small_chat(servers) as chat:
-        for words in (
-            [],
-            ["0"],
-            ["move", "25000"],
-            ["move", "--channel", "2/a"],
-            ["finish"],
-        ):
+        for words in ([], ["0"], ["move", "25000"], ["move", "--channel", "2/a"], ["finish"]):
             chat.mover(*words, code=2)
-        for room, text in (
-            ("9", "no room 9"),
-            ("", "invalid input"),
-            ("1; DROP TABLE messages", "invalid input"),
-        ):
+        for room, text in (("9", "no room 9"), ("", "invalid input"), ("1; DROP TABLE messages", "invalid input")):
             chat.mover("move", "--room", room, code=3, says=[text])
         chat.mover("compare", code=3, says=["nothing to compare"])
         check_refused(chat, "PostgreSQL: ", code=3, PGPORT=str(free_port()))
@@ -220,20 +159,9 @@ def test_bad_commands_and_absent_servers_change_nothing(servers):
 # ---- what moves ----------------------------------------------------------------------------------
 def test_no_row_is_deleted(servers):
     """so no foreign key can cascade"""
-    with small_chat(
-        servers, (1, 1234567890123456789, -5), encoding="LATIN1", is_pooled=True
-    ) as chat:
-        chat.admin.execute(
-            "ALTER TABLE messages OWNER TO admin; GRANT SELECT ON messages TO chat"
-        )
-        for words in (
-            ["setup"],
-            ["move"],
-            ["back"],
-            ["move"],
-            ["compare"],
-            ["finish", "--yes"],
-        ):
+    with small_chat(servers, (1, 1234567890123456789, -5), encoding="LATIN1", is_pooled=True) as chat:
+        chat.admin.execute("ALTER TABLE messages OWNER TO admin; GRANT SELECT ON messages TO chat")
+        for words in (["setup"], ["move"], ["back"], ["move"], ["compare"], ["finish", "--yes"]):
             chat.mover(*words)
         equal(chat.check_equal(), 9)
 
@@ -249,30 +177,11 @@ def test_json_keeps_nulls_and_numbers(servers):
         chat.mover("move")
         ((room, messages),) = chat.in_lethe().items()
         bodies = [one[3] for one in messages]
-        check(
-            all(
-                one in bodies
-                for one in (None, "text", [True], ["0.10000000000000000001"])
-            ),
-            bodies,
-        )
-        equal(
-            sum(
-                isinstance(one, dict)
-                and one["reply_to"] is None
-                and one["n"][2] == 2**70
-                for one in bodies
-            ),
-            26,
-        )
-        equal(
-            [one[:3] for one in messages],
-            [one[:3] for one in chat.in_postgresql()[room]],
-        )
+        check(all(one in bodies for one in (None, "text", [True], ["0.10000000000000000001"])), bodies)
+        equal(sum(isinstance(one, dict) and one["reply_to"] is None and one["n"][2] == 2**70 for one in bodies), 26)
+        equal([one[:3] for one in messages], [one[:3] for one in chat.in_postgresql()[room]])
 
-        chat.do(
-            "send", room, "writer", {"long key": 1e22, "b": -0.0}
-        )  # jsonb writes both in another way
+        chat.do("send", room, "writer", {"long key": 1e22, "b": -0.0})  # jsonb writes both in another way
         chat.mover("compare")
         chat.sql(
             "UPDATE posts SET content = CASE number WHEN 3 THEN '[1]' ELSE '[0.1]' END::jsonb WHERE number IN (3, 4)"
@@ -328,37 +237,15 @@ def test_compare_finds_each_difference_and_the_guide_mends_it(servers):
             "room 11: other sender or time: id 32",
             "room 11: out of order: id 32",
         ]
-        equal(
-            chat.mover(
-                "compare", code=1, says=["11 rooms with differences; 3 messages"]
-            ).splitlines()[:-1],
-            wanted,
-        )
+        equal(chat.mover("compare", code=1, says=["11 rooms with differences; 3 messages"]).splitlines()[:-1], wanted)
         chat.mover("finish", "--yes", "--room", "1", code=1, says=wanted[:1])
 
         before = chat.in_lethe()
         for room in range(1, 12):
-            chat.mover(
-                "move",
-                "--room",
-                room,
-                code=int(room > 5),
-                says=[wanted[room - 1]] * (room > 5),
-            )
+            chat.mover("move", "--room", room, code=int(room > 5), says=[wanted[room - 1]] * (room > 5))
             equal(chat.stores()[room], "both" if room <= 5 else "postgres")
-        for room in (
-            6,
-            7,
-        ):  # neither brings a deleted message back, or destroys an only copy
-            chat.mover(
-                "move",
-                "--room",
-                room,
-                "--channel",
-                chat.channel(f"{room}-b"),
-                code=1,
-                says=["settle"],
-            )
+        for room in (6, 7):  # neither brings a deleted message back, or destroys an only copy
+            chat.mover("move", "--room", room, "--channel", chat.channel(f"{room}-b"), code=1, says=["settle"])
             equal(chat.in_lethe()[room], before[room])
 
         chat.sql("DELETE FROM messages WHERE id = 18")
@@ -376,11 +263,7 @@ def test_an_answer_grows_in_both_stores(servers):
 
     def model(ending):
         yield "Be"
-        wait_until(
-            lambda: list(chat.lethe.history(chat.channel(1)))[-1]["payload"] == "Be",
-            PATIENCE,
-            "the text",
-        )
+        wait_until(lambda: list(chat.lethe.history(chat.channel(1)))[-1]["payload"] == "Be", PATIENCE, "the text")
         ((message_id,),) = other.execute("SELECT max(id) FROM messages")
         chat.application["send"](other, chat.lethe, 1, "bob", "meanwhile")
         chat.mover("compare")
@@ -398,24 +281,13 @@ def test_an_answer_grows_in_both_stores(servers):
                 chat.do("answer", 1, 3, "bot", lambda: model(ending))
         chat.mover("compare")
         equal((chat.stores(), chat.check_equal()), ({1: "both"}, 8))
-        equal(
-            [body for _, sender, _, body in chat.in_lethe()[1] if sender == "bot"],
-            ["Because", "Be"],
-        )
+        equal([body for _, sender, _, body in chat.in_lethe()[1] if sender == "bot"], ["Because", "Be"])
 
 
 def test_only_verified_copies_leave_with_an_old_channel(servers):
     with small_chat(servers, is_moved=True) as chat:
         chat.sql("ALTER TABLE lethe_seqs ADD CONSTRAINT fails CHECK (false) NOT VALID")
-        chat.mover(
-            "move",
-            "--room",
-            "1",
-            "--channel",
-            chat.channel("b"),
-            code=1,
-            says=["PostgreSQL: "],
-        )
+        chat.mover("move", "--room", "1", "--channel", chat.channel("b"), code=1, says=["PostgreSQL: "])
         chat.sql("ALTER TABLE lethe_seqs DROP CONSTRAINT fails")
         chat.lethe.send(chat.channel(1), "the only copy", from_uid="ann")
         chat.mover("move")
@@ -426,17 +298,9 @@ def test_an_erased_person_stays_out(servers):
     with small_chat(servers) as chat:
         chat.mover("move", "--room", "1")
         chat.lethe.erase("ann", prefix=f"{chat.type}/")
-        chat.mover(
-            "compare",
-            code=1,
-            says=["room 1: deleted or erased only in Lethe: id 1, id 3"],
-        )
+        chat.mover("compare", code=1, says=["room 1: deleted or erased only in Lethe: id 1, id 3"])
         chat.mover("back")
-        chat.mover(
-            "move",
-            code=1,
-            says=["an erasure covers", "id 1, id 3", "id 4, id 6", "none was moved"],
-        )
+        chat.mover("move", code=1, says=["an erasure covers", "id 1, id 3", "id 4, id 6", "none was moved"])
 
         chat.sql("DELETE FROM messages WHERE sender = 'ann'")
         chat.mover("move", says=["2 in both"])
@@ -450,11 +314,7 @@ def test_an_erased_channel_stays_out_under_any_name(servers):
         chat.mover("move", "--room", "2", code=1, says=["forgotten"])
         for _ in range(2):
             words = ("move", "--room", "2", "--channel", chat.channel("b"))
-            chat.mover(
-                *words,
-                code=1,
-                says=["deleted or erased only in Lethe: id 4, id 5, id 6"],
-            )
+            chat.mover(*words, code=1, says=["deleted or erased only in Lethe: id 4, id 5, id 6"])
         equal(list(chat.in_lethe()), [1])
 
 
@@ -465,9 +325,7 @@ def test_rooms_outlive_an_outage_and_a_loss_of_lethe(servers):
             chat.application["send"](chat.db, absent, 1, "ann", "during the outage")
         chat.do("delete", 1, 1)
         chat.do("edit", 1, 2, "edited")
-        chat.mover(
-            "compare", code=1, says=["room 1: it gets its writes only in PostgreSQL"]
-        )
+        chat.mover("compare", code=1, says=["room 1: it gets its writes only in PostgreSQL"])
         chat.mover("move", says=["moved 1 room,"])
         chat.check_equal()
 
@@ -477,10 +335,7 @@ def test_rooms_outlive_an_outage_and_a_loss_of_lethe(servers):
             chat.mover("move", says=["2 in both"], LETHE_SERVER=empty.address)
             chat.mover("compare", says=["6 messages equal"], LETHE_SERVER=empty.address)
         # With its old seq, a repeated delete of message 1 would remove message 2.
-        equal(
-            chat.sql("SELECT id, seq FROM lethe_seqs WHERE room = 1 ORDER BY id"),
-            [(2, 1), (3, 2), (7, 3)],
-        )
+        equal(chat.sql("SELECT id, seq FROM lethe_seqs WHERE room = 1 ORDER BY id"), [(2, 1), (3, 2), (7, 3)])
 
 
 def test_another_cluster_is_refused(servers):
@@ -488,9 +343,7 @@ def test_another_cluster_is_refused(servers):
     with small_chat(servers, is_moved=True) as chat, Daemon() as other:
         chat.do("send", 3, "ann", "a new room")
         for words in (["move"], ["check"], ["compare"], ["finish", "--yes"], ["setup"]):
-            chat.mover(
-                *words, code=3, says=["another cluster"], LETHE_SERVER=other.address
-            )
+            chat.mover(*words, code=3, says=["another cluster"], LETHE_SERVER=other.address)
         equal(chat.stores(), {1: "both", 2: "both", 3: "postgres"})
         chat.mover("back")
         chat.mover("move", code=3, says=["another cluster"], LETHE_SERVER=other.address)
@@ -522,10 +375,7 @@ def test_a_finished_room_is_left_alone(servers):
     with small_chat(servers, is_moved=True) as chat:
         chat.do("send", 3, "ann", "a new room")
         chat.sql("UPDATE messages SET body = 'other' WHERE id = 4")
-        check(
-            "all rooms"
-            not in chat.mover("finish", "--yes", code=1, says=["room 2: other content"])
-        )
+        check("all rooms" not in chat.mover("finish", "--yes", code=1, says=["room 2: other content"]))
         chat.mover("move", "--room", "2")
         chat.mover("finish", "--yes", says=["all rooms are in Lethe"])
 
@@ -533,20 +383,13 @@ def test_a_finished_room_is_left_alone(servers):
         chat.do("delete", 1, 1)
         chat.do("send", 4, "ann", "begins in Lethe")
         before = chat.in_lethe()
-        equal(
-            ([one[3] for one in before[1]], len(before[4])),
-            (["sécret", "sécret", "edited"], 1),
-        )
+        equal(([one[3] for one in before[1]], len(before[4])), (["sécret", "sécret", "edited"], 1))
         for command in ("move", "back"):
             chat.mover(command, "--room", "1", code=1, says=["it is finished"])
         chat.mover("compare")
         equal((chat.in_lethe(), set(chat.stores().values())), (before, {"lethe"}))
 
-        late = [
-            f"room {room}: written to PostgreSQL after"
-            for room in (2, 5)
-            if add_row(chat, room)
-        ]
+        late = [f"room {room}: written to PostgreSQL after" for room in (2, 5) if add_row(chat, room)]
         for words in (["compare"], ["finish", "--yes"]):
             check("all rooms" not in chat.mover(*words, code=1, says=late))
 
@@ -561,27 +404,16 @@ def test_the_application_needs_no_table_after_the_finish(servers: Any) -> None:
         before_the_drop = code["send"](chat.db, *room, "cy", "before")
         chat.mover("compare")
         chat.sql(DROP)
-        equal(
-            chat.sql("SELECT to_regclass('lethe_seqs'), to_regclass('messages')"),
-            [(None, None)],
-        )
+        equal(chat.sql("SELECT to_regclass('lethe_seqs'), to_regclass('messages')"), [(None, None)])
 
         after_the_drop = code["send"](chat.db, *room, "cy", "after")
-        for key, body in {
-            2: "sécret",
-            in_both: "in both",
-            before_the_drop: "before",
-            after_the_drop: "after",
-        }.items():
+        for key, body in {2: "sécret", in_both: "in both", before_the_drop: "before", after_the_drop: "after"}.items():
             equal(code["read"](*room, key)["payload"], body)
             for text in "once", "twice":
                 code["edit"](*room, key, text)
                 equal(code["read"](*room, key)["payload"], text)
             code["delete"](*room, key)
-        equal(
-            [(one[0], one[3]) for one in chat.in_lethe()[1]],
-            [("1", "sécret"), ("3", "sécret")],
-        )
+        equal([(one[0], one[3]) for one in chat.in_lethe()[1]], [("1", "sécret"), ("3", "sécret")])
 
 
 # ---- locks ---------------------------------------------------------------------------------------
@@ -602,9 +434,7 @@ def test_only_the_writes_of_the_moving_room_wait(servers):
         chat.sql("SET lock_timeout = '1ms'")
         for room in (1, 2):
             chat.sql("SELECT store, channel FROM lethe_rooms WHERE room = %s", room)
-            equal(
-                chat.sql("SELECT count(*) FROM messages WHERE room = %s", room), [(3,)]
-            )
+            equal(chat.sql("SELECT count(*) FROM messages WHERE room = %s", room), [(3,)])
         chat.do("send", 2, "ann", "at once")
         with contextlib.suppress(psycopg.errors.LockNotAvailable):
             chat.do("send", 1, "ann", "must wait")
@@ -615,26 +445,14 @@ def test_a_busy_room_moves(servers):
     """eight writers always wait for its lock, and eight readers overlap"""
 
     def work(db, is_writer):
-        while (
-            db.execute(
-                "SELECT FROM lethe_rooms WHERE room = 2 AND store = 'both'"
-            ).rowcount
-            == 0
-            and not has_ended
-        ):
+        while db.execute("SELECT FROM lethe_rooms WHERE room = 2 AND store = 'both'").rowcount == 0 and not has_ended:
             with db.transaction():
-                db.execute(
-                    "SELECT lethe_lock(2)"
-                    if is_writer
-                    else "SELECT FROM messages WHERE room = 2"
-                )
+                db.execute("SELECT lethe_lock(2)" if is_writer else "SELECT FROM messages WHERE room = 2")
                 db.execute("SELECT pg_sleep(0.05)")
 
     with small_chat(servers) as chat, concurrent.futures.ThreadPoolExecutor(16) as pool:
         has_ended = False
-        results = [
-            pool.submit(work, chat.connect(), number < 8) for number in range(16)
-        ]
+        results = [pool.submit(work, chat.connect(), number < 8) for number in range(16)]
         try:
             chat.mover("move", says=["2 in both"])
         finally:
@@ -645,21 +463,14 @@ def test_a_busy_room_moves(servers):
 
 def test_an_old_snapshot_cannot_miss_the_move(servers):
     with small_chat(servers) as chat:
-        chat.do(
-            "send",
-            1,
-            "ann",
-            "this room has a row in lethe_rooms, and the other has none",
-        )
+        chat.do("send", 1, "ann", "this room has a row in lethe_rooms, and the other has none")
         sessions = {room: chat.connect() for room in (1, 2)}
         for db in sessions.values():
             db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM messages")
         chat.mover("move")
         for room, db in sessions.items():
             with contextlib.suppress(psycopg.errors.SerializationFailure):
-                check(
-                    False, db.execute("SELECT * FROM lethe_lock(%s)", [room]).fetchall()
-                )
+                check(False, db.execute("SELECT * FROM lethe_lock(%s)", [room]).fetchall())
 
 
 def test_an_old_snapshot_cannot_miss_the_finish(servers):
@@ -694,11 +505,7 @@ def test_a_mover_that_hangs_frees_its_room(servers):
         with chat.db.transaction():
             chat.sql("LOCK TABLE lethe_seqs IN SHARE MODE")
             mover = stack.enter_context(background([MOVER, "move"], **chat.environment))
-            wait_until(
-                lambda: chat.sql("SELECT pid FROM pg_locks WHERE NOT granted"),
-                PATIENCE,
-                "the mover waits",
-            )
+            wait_until(lambda: chat.sql("SELECT pid FROM pg_locks WHERE NOT granted"), PATIENCE, "the mover waits")
             mover.send_signal(signal.SIGSTOP)
         chat.sql(f"SET lock_timeout = '{2 * PATIENCE:.0f}s'")
         chat.do("delete", 1, 2)

@@ -15,8 +15,9 @@ from tests.lib.guides import blocks_of
 
 sys.path.insert(0, os.path.join(ROOT, "api", "clients", "python"))
 try:
-    import lethe
     import psycopg
+
+    import lethe
 except ImportError:
     psycopg = lethe = None
 
@@ -32,36 +33,15 @@ def servers():
     programs = max(glob.glob("/usr/lib/postgresql/*/bin"), default=None)
     pooler = shutil.which("pgbouncer", path=os.environ["PATH"] + ":/usr/sbin")
     if None in (programs, pooler, psycopg):
-        raise MissingTool(
-            "no PostgreSQL, PgBouncer or psycopg: run scripts/install-deps postgresql"
-        )
+        raise MissingTool("no PostgreSQL, PgBouncer or psycopg: run scripts/install-deps postgresql")
 
     with tempfile.TemporaryDirectory(prefix="lethe-postgresql-") as folder:
         as_user, port, pooled_port = [], str(free_port()), str(free_port())
         if os.getuid() == 0:  # both refuse to run as root
             user = pwd.getpwuid(65534)
             os.chown(folder, user.pw_uid, user.pw_gid)
-            as_user = [
-                "setpriv",
-                f"--reuid={user.pw_uid}",
-                f"--regid={user.pw_gid}",
-                "--clear-groups",
-            ]
-        run(
-            [
-                *as_user,
-                f"{programs}/initdb",
-                "-D",
-                folder,
-                "-U",
-                "admin",
-                "-N",
-                "--locale=C",
-                "-E",
-                "UTF8",
-            ],
-            cwd="/",
-        )
+            as_user = ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups"]
+        run([*as_user, f"{programs}/initdb", "-D", folder, "-U", "admin", "-N", "--locale=C", "-E", "UTF8"], cwd="/")
         with open(f"{folder}/pgbouncer.ini", "w", encoding="utf-8") as file:
             file.write(
                 f"[databases]\n* = host=127.0.0.1 port={port} user=chat\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
@@ -70,37 +50,12 @@ def servers():
             )
 
         def is_ready(port):
-            words = [
-                f"{programs}/pg_isready",
-                "-h",
-                "127.0.0.1",
-                "-p",
-                port,
-                "-U",
-                "admin",
-                "-d",
-                "postgres",
-            ]
+            words = [f"{programs}/pg_isready", "-h", "127.0.0.1", "-p", port, "-U", "admin", "-d", "postgres"]
             return run(words, may_fail=True)[0] == 0
 
-        server = [
-            f"{programs}/postgres",
-            "-D",
-            folder,
-            "-k",
-            "",
-            "-h",
-            "127.0.0.1",
-            "-p",
-            port,
-            "-F",
-        ]
-        with background(
-            [*as_user, *server], cwd="/"
-        ) as process, contextlib.ExitStack() as stack:
-            stack.callback(
-                process.send_signal, signal.SIGINT
-            )  # after SIGTERM, it would wait for its clients
+        server = [f"{programs}/postgres", "-D", folder, "-k", "", "-h", "127.0.0.1", "-p", port, "-F"]
+        with background([*as_user, *server], cwd="/") as process, contextlib.ExitStack() as stack:
+            stack.callback(process.send_signal, signal.SIGINT)  # after SIGTERM, it would wait for its clients
             wait_until(lambda: is_ready(port), PATIENCE, "PostgreSQL")
             with connect(port, "postgres", "admin") as admin:
                 admin.execute("CREATE ROLE chat LOGIN")
@@ -111,9 +66,7 @@ def servers():
 
 def connect(port, database, user="chat"):
     options = {"autocommit": True, "prepare_threshold": None, "client_encoding": "UTF8"}
-    return psycopg.connect(
-        host="127.0.0.1", port=port, dbname=database, user=user, **options
-    )
+    return psycopg.connect(host="127.0.0.1", port=port, dbname=database, user=user, **options)
 
 
 class Chat(contextlib.ExitStack):
@@ -136,28 +89,13 @@ class Chat(contextlib.ExitStack):
     def __init__(self, ports, nodes, encoding="UTF8", is_pooled=False):
         super().__init__()
         self.type, self.encoding = 10 + next(numbers), encoding
-        self.database, self.direct_port, self.port = (
-            f"chat{self.type}",
-            ports[0],
-            ports[is_pooled],
-        )
+        self.database, self.direct_port, self.port = f"chat{self.type}", ports[0], ports[is_pooled]
         with connect(self.direct_port, "postgres", "admin") as admin:
-            admin.execute(
-                f"CREATE DATABASE {self.database} OWNER chat ENCODING {encoding} TEMPLATE template0"
-            )
-        self.environment = {
-            "PGHOST": "127.0.0.1",
-            "PGPORT": self.port,
-            "PGUSER": "chat",
-            "PGDATABASE": self.database,
-        }
+            admin.execute(f"CREATE DATABASE {self.database} OWNER chat ENCODING {encoding} TEMPLATE template0")
+        self.environment = {"PGHOST": "127.0.0.1", "PGPORT": self.port, "PGUSER": "chat", "PGDATABASE": self.database}
         self.environment["LETHE_SERVER"] = ",".join(node.address for node in nodes)
-        self.lethe = self.enter_context(
-            lethe.Client([f"http://{node.address}" for node in nodes])
-        )
-        self.db, self.admin = self.connect(), self.enter_context(
-            connect(self.direct_port, self.database, "admin")
-        )
+        self.lethe = self.enter_context(lethe.Client([f"http://{node.address}" for node in nodes]))
+        self.db, self.admin = self.connect(), self.enter_context(connect(self.direct_port, self.database, "admin"))
         self.application = {}
         exec(self.CODE, self.application)
         self.sql(self.SCHEMA.replace("'2/", f"'{self.type}/"))
@@ -170,13 +108,7 @@ class Chat(contextlib.ExitStack):
         return cursor.fetchall() if cursor.description else None
 
     def fill(self, rooms, messages):
-        self.sql(
-            self.FILL.format(
-                rooms=rooms,
-                messages=messages,
-                emoji="🎉" if self.encoding == "UTF8" else "ÿ",
-            )
-        )
+        self.sql(self.FILL.format(rooms=rooms, messages=messages, emoji="🎉" if self.encoding == "UTF8" else "ÿ"))
         self.admin.execute("ANALYZE")
 
     def payload_of(self, text):
@@ -191,20 +123,10 @@ class Chat(contextlib.ExitStack):
 
     def mover(self, *words, code=0, says=(), **environment):
         """Runs move-rooms, checks its exit code and some texts of its output, and returns that."""
-        result, out, err = run(
-            [MOVER, *words],
-            20 * PATIENCE,
-            may_fail=True,
-            **self.environment | environment,
-        )
-        is_right = (
-            result == code
-            and all(text in out + err for text in says)
-            and "Traceback" not in err
-        )
+        result, out, err = run([MOVER, *words], 20 * PATIENCE, may_fail=True, **self.environment | environment)
+        is_right = result == code and all(text in out + err for text in says) and "Traceback" not in err
         check(
-            is_right,
-            f"move-rooms {words} exits with {result}; wanted {code} and {says}:\n{out[-2000:]}{err[-2000:]}",
+            is_right, f"move-rooms {words} exits with {result}; wanted {code} and {says}:\n{out[-2000:]}{err[-2000:]}"
         )
         return out + err
 
@@ -221,15 +143,8 @@ class Chat(contextlib.ExitStack):
         """All messages of this chat's type. Those in a channel of no room are under the channel's name."""
         rooms, owners = {}, dict(self.sql("SELECT channel, room FROM lethe_rooms"))
         for one in self.lethe.export(prefix=f"{self.type}/"):
-            message = [
-                one["client_msg_no"],
-                one["from_uid"],
-                one["timestamp"],
-                one["payload"],
-            ]
-            rooms.setdefault(owners.get(one["channel"], one["channel"]), []).append(
-                message
-            )
+            message = [one["client_msg_no"], one["from_uid"], one["timestamp"], one["payload"]]
+            rooms.setdefault(owners.get(one["channel"], one["channel"]), []).append(message)
         return rooms
 
     def check_equal(self):

@@ -59,11 +59,7 @@ class Client:
         verify: ssl.SSLContext | bool = True,
         http_client: httpx.Client | Callable[[], httpx.Client] | None = None,
     ) -> None:
-        self._core = Core(
-            Transport(
-                BlockingPool, servers, token, timeout, retry_for, verify, http_client
-            )
-        )
+        self._core = Core(Transport(BlockingPool, servers, token, timeout, retry_for, verify, http_client))
 
     def __enter__(self) -> Self:
         return self

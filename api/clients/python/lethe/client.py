@@ -12,14 +12,55 @@ from .connections import Pool
 from .errors import Unavailable, problem_of, require
 from .feed import Feed
 from .follow import Answer, Follower
-from .parameters import (Duration, Members, Time, Unset, Users, channel_members, duration_of, filter_members, given,
-                         id_members, own_members, path_of, period_members, seconds, segment, selector_of, time_members,
-                         time_of, whole, with_name)
+from .parameters import (
+    Duration,
+    Members,
+    Time,
+    Unset,
+    Users,
+    channel_members,
+    duration_of,
+    filter_members,
+    given,
+    id_members,
+    own_members,
+    path_of,
+    period_members,
+    seconds,
+    segment,
+    selector_of,
+    time_members,
+    time_of,
+    whole,
+    with_name,
+)
 from .payloads import Json, message_of, payload_members
 from .pieces import Pieces
-from .shapes import (AddressedMessage, AnswerEvent, Cache, Channel, ChannelRetention, Consumer, Counts, Deleted,
-                     DeleteRecord, DeleteStatus, Edited, Erasure, Event, ExportedMessage, Job, Message, NewMessage,
-                     Payload, Rule, Sent, SeqRange, StartedJob, Store)
+from .shapes import (
+    AddressedMessage,
+    AnswerEvent,
+    Cache,
+    Channel,
+    ChannelRetention,
+    Consumer,
+    Counts,
+    Deleted,
+    DeleteRecord,
+    DeleteStatus,
+    Edited,
+    Erasure,
+    Event,
+    ExportedMessage,
+    Job,
+    Message,
+    NewMessage,
+    Payload,
+    Rule,
+    Sent,
+    SeqRange,
+    StartedJob,
+    Store,
+)
 from .streams import AsyncStream, Export, Hits, ListedMessages, Newest, Pages, Source
 from .sync import Sync, Watch, load_older
 from .tail import Tail
@@ -63,9 +104,7 @@ class AsyncClient:
         verify: ssl.SSLContext | bool = True,
         http_client: httpx.AsyncClient | Callable[[], httpx.AsyncClient] | None = None,
     ) -> None:
-        self._net = Transport(
-            Pool, servers, token, timeout, retry_for, verify, http_client
-        )
+        self._net = Transport(Pool, servers, token, timeout, retry_for, verify, http_client)
 
     async def __aenter__(self) -> Self:
         return self
@@ -106,21 +145,10 @@ class AsyncClient:
             or no message.
         """
         key = client_msg_no or writes.new_key()
-        members = {
-            "from_uid": from_uid,
-            "ttl": ttl,
-            "timestamp": timestamp,
-            "expected_last_seq": expected_last_seq,
-        }
+        members = {"from_uid": from_uid, "ttl": ttl, "timestamp": timestamp, "expected_last_seq": expected_last_seq}
         body = writes.message_body({"payload": payload, **members}, key)
         headers = writes.condition(if_match, unless_empty)
-        request = Request(
-            "POST",
-            path_of(channel) + "/messages",
-            body,
-            headers=headers,
-            expect="message_seq",
-        )
+        request = Request("POST", path_of(channel) + "/messages", body, headers=headers, expect="message_seq")
         sent: Sent = await self._net.write(request, writes.send_write(key))
         writes.check_stored([sent])
         return sent
@@ -137,33 +165,18 @@ class AsyncClient:
         """Stores all messages in their order, or none: at most 1,024 messages and 8 MiB. The options are as in send."""
         key = client_msg_no or writes.new_key()
         path = path_of(channel) + "/messages:batch"
-        bodies = [
-            writes.message_body(one, f"{key}-{at}") for at, one in enumerate(messages)
-        ]
+        bodies = [writes.message_body(one, f"{key}-{at}") for at, one in enumerate(messages)]
         if not bodies:
             return []
         headers = writes.condition(if_match, unless_empty)
-        request = Request(
-            "POST",
-            path,
-            {"messages": bodies},
-            {"atomic": True},
-            headers,
-            expect="results",
-        )
-        results: list[Sent] = (await self._net.write(request, writes.send_write(key)))[
-            "results"
-        ]
+        request = Request("POST", path, {"messages": bodies}, {"atomic": True}, headers, expect="results")
+        results: list[Sent] = (await self._net.write(request, writes.send_write(key)))["results"]
         writes.check_stored(results)
         return results
 
-    async def send_many(
-        self, messages: Iterable[AddressedMessage], *, client_msg_no: str | None = None
-    ) -> list[Sent]:
+    async def send_many(self, messages: Iterable[AddressedMessage], *, client_msg_no: str | None = None) -> list[Sent]:
         """Stores up to 1,024 messages, each in its own `channel`. Raises Incomplete if some are refused."""
-        return await writes.send_many(
-            self._net, messages, client_msg_no or writes.new_key()
-        )
+        return await writes.send_many(self._net, messages, client_msg_no or writes.new_key())
 
     async def edit(
         self,
@@ -181,15 +194,8 @@ class AsyncClient:
         erase, reason, operator: as in delete, for the old payload.
         """
         path = f"{path_of(channel)}/messages/{whole('seq', seq)}"
-        options = {
-            "expected_version": expected_version,
-            "erase": erase,
-            "reason": reason,
-            "operator": operator,
-        }
-        return await self._edit(
-            Request("PUT", path, expect="version"), payload, options
-        )
+        options = {"expected_version": expected_version, "erase": erase, "reason": reason, "operator": operator}
+        return await self._edit(Request("PUT", path, expect="version"), payload, options)
 
     async def edit_by_id(
         self,
@@ -205,26 +211,13 @@ class AsyncClient:
         operator: str | None = None,
     ) -> Edited:
         """Edits the message that message_by_id finds. The other options are as in edit."""
-        path, query = path_of(channel) + "/messages:edit", id_members(
-            client_msg_no, from_uid, sent_before
-        )
-        options = {
-            "expected_version": expected_version,
-            "erase": erase,
-            "reason": reason,
-            "operator": operator,
-        }
-        return await self._edit(
-            Request("POST", path, query=query, expect="version"), payload, options
-        )
+        path, query = path_of(channel) + "/messages:edit", id_members(client_msg_no, from_uid, sent_before)
+        options = {"expected_version": expected_version, "erase": erase, "reason": reason, "operator": operator}
+        return await self._edit(Request("POST", path, query=query, expect="version"), payload, options)
 
-    async def _edit(
-        self, request: Request, payload: Payload, options: Mapping[str, object]
-    ) -> Edited:
+    async def _edit(self, request: Request, payload: Payload, options: Mapping[str, object]) -> Edited:
         request.body = given(options) | payload_members(payload)
-        edited: Edited = await self._net.write(
-            request, Write(is_harmless_late=True)
-        )  # it names a version
+        edited: Edited = await self._net.write(request, Write(is_harmless_late=True))  # it names a version
         return edited
 
     # Reading
@@ -232,32 +225,19 @@ class AsyncClient:
     async def message(self, channel: str, seq: int) -> Message:
         """Returns one message. Raises NotFound, with the code "seq_deleted" if it was deleted."""
         path = f"{path_of(channel)}/messages/{whole('seq', seq)}"
-        message: Message = message_of(
-            await self._net.read(Request("GET", path, expect="message_seq"))
-        )
+        message: Message = message_of(await self._net.read(Request("GET", path, expect="message_seq")))
         return message
 
     async def message_by_id(
-        self,
-        channel: str,
-        client_msg_no: str,
-        *,
-        from_uid: str | Unset = ...,
-        sent_before: Time | None = None,
+        self, channel: str, client_msg_no: str, *, from_uid: str | Unset = ..., sent_before: Time | None = None
     ) -> Message:
         """Returns the newest message that was sent with this `client_msg_no`. Raises NotFound if there is none.
 
         from_uid: only a message of this sender. One of the last day is then found without a scan.
         sent_before: only a message from before this time, where the scan begins.
         """
-        path, query = path_of(channel) + "/messages:find", id_members(
-            client_msg_no, from_uid, sent_before
-        )
-        message: Message = message_of(
-            await self._net.read(
-                Request("GET", path, query=query, expect="message_seq")
-            )
-        )
+        path, query = path_of(channel) + "/messages:find", id_members(client_msg_no, from_uid, sent_before)
+        message: Message = message_of(await self._net.read(Request("GET", path, query=query, expect="message_seq")))
         return message
 
     def history(
@@ -281,28 +261,16 @@ class AsyncClient:
         """
         path = path_of(channel) + "/messages"
         if not isinstance(seqs, Unset):
-            is_alone = not newest_first and {
-                after_seq,
-                before_seq,
-                since,
-                until,
-                limit,
-            } == {None}
+            is_alone = not newest_first and {after_seq, before_seq, since, until, limit} == {None}
             require(is_alone, "give 'seqs' without other options")
             return self._stream(ListedMessages(self._net, path, seqs))
 
         has_lower_bound = after_seq is not None or since is not None
         from_the_end = newest_first or (limit is not None and not has_lower_bound)
-        start: Members = {
-            "after_seq": after_seq,
-            "before_seq": before_seq,
-            "order": "desc" if from_the_end else "asc",
-        }
+        start: Members = {"after_seq": after_seq, "before_seq": before_seq, "order": "desc" if from_the_end else "asc"}
         start |= period_members(since, until)
         pages = Pages(self._net, path, "messages", message_of, limit, start=start)
-        return self._stream(
-            Newest(pages) if from_the_end and not newest_first else pages
-        )
+        return self._stream(Newest(pages) if from_the_end and not newest_first else pages)
 
     def search(
         self,
@@ -322,27 +290,17 @@ class AsyncClient:
         channels, prefix: give one of them: up to 1,024 channels, or a prefix with a part of the id.
         payload_member: looks only in this member of JSON payloads.
         """
-        search = filter_members(prefix) | {
-            "words": words,
-            "from_uid": from_uid,
-            "payload_member": payload_member,
-        }
+        search = filter_members(prefix) | {"words": words, "from_uid": from_uid, "payload_member": payload_member}
         if channels is not None:
             require(not isinstance(channels, str), "'channels' must be a list")
             search["channels"] = [channel_members(channel) for channel in channels]
-        search |= time_members(
-            ... if since is None else since, ... if before is None else before
-        )
+        search |= time_members(... if since is None else since, ... if before is None else before)
         return self._stream(Hits(self._net, given(search), limit))
 
     async def channel(self, channel: str) -> Channel:
         """Returns the state of a channel, with its `etag`. A channel that was never used is empty."""
-        reply = await self._net.call(
-            Request("GET", path_of(channel), expect="last_seq"), Attempts(self._net)
-        )
-        etag = reply.headers.get("etag", "").removeprefix(
-            "W/"
-        )  # a proxy that compresses adds W/
+        reply = await self._net.call(Request("GET", path_of(channel), expect="last_seq"), Attempts(self._net))
+        etag = reply.headers.get("etag", "").removeprefix("W/")  # a proxy that compresses adds W/
         state: Channel = with_name(reply.value) | {"etag": etag}
         return state
 
@@ -367,17 +325,10 @@ class AsyncClient:
             filters["include_empty"] = False
         if include_first_message:
             filters["include_first_message"] = True
-        return self._stream(
-            Pages(self._net, "/v1/channels", "channels", listed_channel, limit, filters)
-        )
+        return self._stream(Pages(self._net, "/v1/channels", "channels", listed_channel, limit, filters))
 
     def tail(
-        self,
-        channel: str,
-        *,
-        after_seq: int | None = None,
-        position: str | None = None,
-        heartbeat: float = 15,
+        self, channel: str, *, after_seq: int | None = None, position: str | None = None, heartbeat: float = 15
     ) -> AsyncStream[Event]:
         """Yields new messages, edits and deletes until it is closed, and each message once.
 
@@ -415,25 +366,16 @@ class AsyncClient:
         Raises Conflict if the question or the answer is deleted meanwhile, or if another call is writing this answer.
         """
         answer = Answer(self._net, channel, question_seq, from_uid, client_msg_no)
-        return await answers.Writer(answer, pieces, ttl).write(
-            {"timestamp": timestamp}, payload, on_begin
-        )
+        return await answers.Writer(answer, pieces, ttl).write({"timestamp": timestamp}, payload, on_begin)
 
     async def stop_answer(
-        self,
-        channel: str,
-        question_seq: int,
-        *,
-        from_uid: str,
-        client_msg_no: str | None = None,
+        self, channel: str, question_seq: int, *, from_uid: str, client_msg_no: str | None = None
     ) -> Message:
         """Ends the `stream_answer` with these arguments, in any process, and returns the answer with its text so far.
 
         An answer that has ended stays as it is. Raises NotFound if it has not begun, or was deleted.
         """
-        return await answers.stop(
-            Answer(self._net, channel, question_seq, from_uid, client_msg_no)
-        )
+        return await answers.stop(Answer(self._net, channel, question_seq, from_uid, client_msg_no))
 
     def follow_answer(
         self,
@@ -457,12 +399,7 @@ class AsyncClient:
     # Copies
 
     async def sync(
-        self,
-        cache: Cache,
-        channels: Iterable[str],
-        *,
-        newest: int | None = None,
-        wait: float = 0,
+        self, cache: Cache, channels: Iterable[str], *, newest: int | None = None, wait: float = 0
     ) -> list[str]:
         """Brings the Copy of each channel up to date. Returns the channels whose messages or unread count have changed.
 
@@ -481,12 +418,7 @@ class AsyncClient:
             raise Unavailable(problem_of("closed", "the client was closed")) from None
 
     def watch(
-        self,
-        cache: Cache,
-        channels: Iterable[str],
-        *,
-        newest: int | None = None,
-        heartbeat: float = 15,
+        self, cache: Cache, channels: Iterable[str], *, newest: int | None = None, heartbeat: float = 15
     ) -> AsyncStream[list[str]]:
         """Repeats `sync` until it is closed, on one connection, and yields the channels that have changed.
 
@@ -496,18 +428,14 @@ class AsyncClient:
         sync = Sync(self._net, cache, channels, newest)
         return self._stream(Watch(sync, seconds("heartbeat", heartbeat, 0.001)))
 
-    async def load_older(
-        self, cache: Cache, channel: str, *, limit: int = 50
-    ) -> list[Message]:
+    async def load_older(self, cache: Cache, channel: str, *, limit: int = 50) -> list[Message]:
         """Adds older messages to the Copy of a channel, and returns them, oldest first.
 
         From then on, `sync` and `watch` keep them right, and new messages do not displace them, until `trim`.
         """
         return await load_older(self._net, cache, channel, limit)
 
-    async def feed(
-        self, consumer: str, store: Store, *, prefix: str | None = None
-    ) -> None:
+    async def feed(self, consumer: str, store: Store, *, prefix: str | None = None) -> None:
         """Brings a Store of all channels that begin with `prefix` up to date, and confirms that as `consumer`.
 
         Certificates count the consumer. Call it about once a second, from one process. After a restore, or with
@@ -516,11 +444,7 @@ class AsyncClient:
         await Feed(self._net, consumer, store, prefix).run()
 
     async def consumers(self) -> list[Consumer]:
-        return list(
-            (await self._net.read(Request("GET", "/v1/consumers", expect="consumers")))[
-                "consumers"
-            ]
-        )
+        return list((await self._net.read(Request("GET", "/v1/consumers", expect="consumers")))["consumers"])
 
     async def consumer(self, name: str) -> Consumer:
         path = "/v1/consumers/" + segment("name", name)
@@ -551,15 +475,8 @@ class AsyncClient:
         dry_run: returns the same result, and deletes nothing.
         if_match: raises Conflict if the channel has another `etag`.
         """
-        selection: Members = {
-            "seqs": list(seqs) if isinstance(seqs, Iterable) else [seqs]
-        }
-        options: Members = {
-            "erase": erase,
-            "reason": reason,
-            "operator": operator,
-            "dry_run": dry_run,
-        }
+        selection: Members = {"seqs": list(seqs) if isinstance(seqs, Iterable) else [seqs]}
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
         return await writes.delete(self._net, channel, selection, options, if_match)
 
     async def delete_by_id(
@@ -577,12 +494,7 @@ class AsyncClient:
     ) -> Deleted:
         """Deletes the message that message_by_id finds, or raises NotFound. The other options are as in delete."""
         selection = id_members(client_msg_no, from_uid, sent_before)
-        options: Members = {
-            "erase": erase,
-            "reason": reason,
-            "operator": operator,
-            "dry_run": dry_run,
-        }
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
         return await writes.delete(self._net, channel, selection, options, if_match)
 
     async def delete_range(
@@ -602,17 +514,8 @@ class AsyncClient:
 
         clamp: a range that ends after the last message is not refused, but ends there.
         """
-        selection: Members = {
-            "start_seq": start_seq,
-            "end_seq": end_seq,
-            "clamp": clamp or None,
-        }
-        options: Members = {
-            "erase": erase,
-            "reason": reason,
-            "operator": operator,
-            "dry_run": dry_run,
-        }
+        selection: Members = {"start_seq": start_seq, "end_seq": end_seq, "clamp": clamp or None}
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
         return await writes.delete(self._net, channel, selection, options, if_match)
 
     async def delete_ranges(
@@ -629,12 +532,7 @@ class AsyncClient:
     ) -> Deleted:
         """Deletes 1 to 10,000 ranges, such as those of a dry run. The options are as in delete_range."""
         selection: Members = {"ranges": list(ranges), "clamp": clamp or None}
-        options: Members = {
-            "erase": erase,
-            "reason": reason,
-            "operator": operator,
-            "dry_run": dry_run,
-        }
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
         return await writes.delete(self._net, channel, selection, options, if_match)
 
     async def delete_before(
@@ -649,15 +547,8 @@ class AsyncClient:
         if_match: str | None = None,
     ) -> Deleted:
         """Deletes the messages from before a time. The options are as in delete."""
-        options: Members = {
-            "erase": erase,
-            "reason": reason,
-            "operator": operator,
-            "dry_run": dry_run,
-        }
-        return await writes.delete(
-            self._net, channel, {"before": time_of("before", before)}, options, if_match
-        )
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
+        return await writes.delete(self._net, channel, {"before": time_of("before", before)}, options, if_match)
 
     async def delete_since(
         self,
@@ -675,15 +566,8 @@ class AsyncClient:
 
         It can take along what arrives during the call, but a retry deletes nothing newer.
         """
-        options: Members = {
-            "erase": erase,
-            "reason": reason,
-            "operator": operator,
-            "dry_run": dry_run,
-        }
-        return await writes.delete(
-            self._net, channel, time_members(since, before), options, if_match
-        )
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
+        return await writes.delete(self._net, channel, time_members(since, before), options, if_match)
 
     async def clear(
         self,
@@ -700,31 +584,18 @@ class AsyncClient:
 
         It can take along what arrives during the call, but a retry deletes nothing newer.
         """
-        options: Members = {
-            "erase": erase,
-            "reason": reason,
-            "operator": operator,
-            "dry_run": dry_run,
-        }
-        return await writes.delete(
-            self._net, channel, {"keep": whole("keep", keep)}, options, if_match
-        )
+        options: Members = {"erase": erase, "reason": reason, "operator": operator, "dry_run": dry_run}
+        return await writes.delete(self._net, channel, {"keep": whole("keep", keep)}, options, if_match)
 
     async def delete_status(
-        self,
-        delete_id: str,
-        *,
-        wait_for: Literal["applied", "purged", "confirmed"] | None = None,
-        wait: float = 30,
+        self, delete_id: str, *, wait_for: Literal["applied", "purged", "confirmed"] | None = None, wait: float = 30
     ) -> DeleteStatus:
         """Returns the state of a delete or an edit.
 
         With `wait_for`, it returns when that state is reached or `wait` seconds have passed: check the result.
         """
         path = "/v1/deletes/" + segment("delete_id", delete_id)
-        status: DeleteStatus = await writes.state(
-            self._net, path, "delete_id", wait_for, seconds("wait", wait)
-        )
+        status: DeleteStatus = await writes.state(self._net, path, "delete_id", wait_for, seconds("wait", wait))
         return status
 
     async def certificate(self, delete_id: str, *, wait: float = 0) -> str:
@@ -748,19 +619,11 @@ class AsyncClient:
 
         include_automatic: also expiries and edits. By default, they are listed only with `operator` or `reason`.
         """
-        require(
-            channel is None or prefix is None, "give 'channel' or 'prefix', not both"
-        )
+        require(channel is None or prefix is None, "give 'channel' or 'prefix', not both")
         path = "/v1/deletes" if channel is None else path_of(channel) + "/deletes"
         filters = filter_members(prefix) | period_members(since, until)
-        filters |= {
-            "operator": operator,
-            "reason": reason,
-            "include_automatic": include_automatic,
-        }
-        return self._stream(
-            Pages(self._net, path, "deletes", with_name, limit, filters)
-        )
+        filters |= {"operator": operator, "reason": reason, "include_automatic": include_automatic}
+        return self._stream(Pages(self._net, path, "deletes", with_name, limit, filters))
 
     # Many channels: these methods take a selector
 
@@ -786,16 +649,8 @@ class AsyncClient:
         force_prefix: accepts an own_prefix that does not have the user's name between "/" or ":".
         A condition that is None is refused, so that a missing value cannot select more than was meant.
         """
-        selector = selector_of(
-            from_uid, channel, prefix, since, before, all
-        ) | own_members(own_prefix, force_prefix)
-        request = Request(
-            "POST",
-            "/v1/messages:count",
-            selector,
-            expect="message_count",
-            silence=SCAN_TIME,
-        )
+        selector = selector_of(from_uid, channel, prefix, since, before, all) | own_members(own_prefix, force_prefix)
+        request = Request("POST", "/v1/messages:count", selector, expect="message_count", silence=SCAN_TIME)
         counts: Counts = await self._net.read(request)
         return counts
 
@@ -812,9 +667,7 @@ class AsyncClient:
         force_prefix: bool = False,
     ) -> AsyncStream[ExportedMessage]:
         """Yields the messages that `count` would count, each once. Those of one channel are in order."""
-        selector = selector_of(
-            from_uid, channel, prefix, since, before, all
-        ) | own_members(own_prefix, force_prefix)
+        selector = selector_of(from_uid, channel, prefix, since, before, all) | own_members(own_prefix, force_prefix)
         return self._stream(Export(self._net, selector))
 
     async def erase(
@@ -851,22 +704,9 @@ class AsyncClient:
         Raises OutcomeUnknown when the wait ends, and says there what is open; the erasure continues. Raises Held if a
         legal hold keeps some messages, and Incomplete after a cancel. For Conflict, see there.
         """
-        body = selector_of(from_uid, channel, prefix, ..., ..., all) | own_members(
-            own_prefix, force_prefix
-        )
-        body |= {
-            "block": block,
-            "forget_channels": forget_channels,
-            "reason": reason,
-            "operator": operator,
-        }
-        return await writes.erase(
-            self._net,
-            body,
-            salt,
-            resume,
-            None if wait is None else seconds("wait", wait),
-        )
+        body = selector_of(from_uid, channel, prefix, ..., ..., all) | own_members(own_prefix, force_prefix)
+        body |= {"block": block, "forget_channels": forget_channels, "reason": reason, "operator": operator}
+        return await writes.erase(self._net, body, salt, resume, None if wait is None else seconds("wait", wait))
 
     async def start_delete(
         self,
@@ -884,37 +724,20 @@ class AsyncClient:
         operator: str | None = None,
     ) -> StartedJob:
         """Starts a job that deletes the messages that `count` would count, and does not wait for it."""
-        body = selector_of(from_uid, channel, prefix, since, before, all) | {
-            "erase": erase
-        }
-        body |= {
-            "block": block,
-            "forget_channels": forget_channels,
-            "reason": reason,
-            "operator": operator,
-        }
+        body = selector_of(from_uid, channel, prefix, since, before, all) | {"erase": erase}
+        body |= {"block": block, "forget_channels": forget_channels, "reason": reason, "operator": operator}
         return await writes.start_job(self._net, body)
 
     async def job(
-        self,
-        job_id: str,
-        *,
-        wait_for: Literal["purged", "confirmed"] | None = None,
-        wait: float = 30,
+        self, job_id: str, *, wait_for: Literal["purged", "confirmed"] | None = None, wait: float = 30
     ) -> Job:
         """Returns the state of a job. `wait_for` and `wait` are as in delete_status."""
-        job: Job = await writes.state(
-            self._net, writes.job_path(job_id), "state", wait_for, seconds("wait", wait)
-        )
+        job: Job = await writes.state(self._net, writes.job_path(job_id), "state", wait_for, seconds("wait", wait))
         return job
 
-    def jobs(
-        self, *, state: str | None = None, limit: int | None = None
-    ) -> AsyncStream[Job]:
+    def jobs(self, *, state: str | None = None, limit: int | None = None) -> AsyncStream[Job]:
         """Yields the jobs that the token may see. state: that of a Job, or "open"."""
-        return self._stream(
-            Pages(self._net, "/v1/jobs", "jobs", unchanged, limit, {"state": state})
-        )
+        return self._stream(Pages(self._net, "/v1/jobs", "jobs", unchanged, limit, {"state": state}))
 
     async def job_certificate(self, job_id: str, *, wait: float = 0) -> str:
         """Returns the certificate of a job, as JSON. Raises Conflict if it is not purged after `wait` seconds.
@@ -926,16 +749,12 @@ class AsyncClient:
 
     async def cancel_job(self, job_id: str) -> Job:
         """Stops a job. What it has deleted stays deleted."""
-        job: Job = await self._net.write(
-            Request("POST", writes.job_path(job_id) + ":cancel", {}, expect="state")
-        )
+        job: Job = await self._net.write(Request("POST", writes.job_path(job_id) + ":cancel", {}, expect="state"))
         return job
 
     def blocks(self, *, limit: int | None = None) -> AsyncStream[str]:
         """Yields the users whose messages are refused."""
-        return self._stream(
-            Pages(self._net, "/v1/blocks", "blocks", itemgetter("from_uid"), limit)
-        )
+        return self._stream(Pages(self._net, "/v1/blocks", "blocks", itemgetter("from_uid"), limit))
 
     async def unblock(self, from_uid: str) -> None:
         path = f"/v1/blocks/{segment('from_uid', from_uid)}"
@@ -965,39 +784,21 @@ class AsyncClient:
         override_rules: True: no rule applies to the channel, so without a limit it is kept for ever. If the channel
             overrides the rules now, the call must give True or False, and otherwise raises Conflict.
         """
-        body: Members = {
-            "max_age": duration_of(max_age),
-            "max_messages": max_messages,
-            "max_bytes": max_bytes,
-        }
+        body: Members = {"max_age": duration_of(max_age), "max_messages": max_messages, "max_bytes": max_bytes}
         body |= {"override_rules": override_rules, "dry_run": dry_run}
-        request = Request(
-            "PUT", path_of(channel) + "/retention", given(body), expect="max_age"
-        )
-        limits: ChannelRetention = await (
-            self._net.read(request) if dry_run else self._net.write(request)
-        )
+        request = Request("PUT", path_of(channel) + "/retention", given(body), expect="max_age")
+        limits: ChannelRetention = await (self._net.read(request) if dry_run else self._net.write(request))
         return limits
 
-    async def remove_retention(
-        self, channel: str, *, dry_run: bool = False
-    ) -> ChannelRetention:
+    async def remove_retention(self, channel: str, *, dry_run: bool = False) -> ChannelRetention:
         """Removes the channel's own limits, so that the rules apply. dry_run: counts what they would delete now."""
         query = {"dry_run": dry_run or None}
-        request = Request(
-            "DELETE", path_of(channel) + "/retention", query=query, expect="max_age"
-        )
-        limits: ChannelRetention = await (
-            self._net.read(request) if dry_run else self._net.write(request)
-        )
+        request = Request("DELETE", path_of(channel) + "/retention", query=query, expect="max_age")
+        limits: ChannelRetention = await (self._net.read(request) if dry_run else self._net.write(request))
         return limits
 
     async def rules(self) -> list[Rule]:
-        return list(
-            (await self._net.read(Request("GET", "/v1/retention", expect="rules")))[
-                "rules"
-            ]
-        )
+        return list((await self._net.read(Request("GET", "/v1/retention", expect="rules")))["rules"])
 
     async def set_rule(
         self,
@@ -1018,13 +819,9 @@ class AsyncClient:
         body = filter_members(prefix) | {"all": all or None, "dry_run": dry_run}
         body |= {"max_age": duration_of(max_age), "max_idle": duration_of(max_idle)}
         body |= {"max_messages": max_messages, "max_bytes": max_bytes}
-        request = Request(
-            "PUT", "/v1/retention/" + segment("name", name), given(body), expect="name"
-        )
+        request = Request("PUT", "/v1/retention/" + segment("name", name), given(body), expect="name")
         request.silence = SCAN_TIME if dry_run else 0
-        rule: Rule = await (
-            self._net.read(request) if dry_run else self._net.write(request)
-        )
+        rule: Rule = await (self._net.read(request) if dry_run else self._net.write(request))
         return rule
 
     async def remove_rule(self, name: str) -> None:
@@ -1051,19 +848,9 @@ class AsyncClient:
             GET, HEAD and PUT are; the others then raise OutcomeUnknown.
         wait: seconds for which the node may be silent, in addition to the timeout.
         """
-        require(
-            path.startswith("/") and "#" not in path,
-            "'path' must begin with '/', and have no '#'",
-        )
+        require(path.startswith("/") and "#" not in path, "'path' must begin with '/', and have no '#'")
         method = method.upper()
-        request = Request(
-            method,
-            path,
-            body,
-            query or {},
-            headers or {},
-            silence=seconds("wait", wait),
-        )
+        request = Request(method, path, body, query or {}, headers or {}, silence=seconds("wait", wait))
         if method in ("GET", "HEAD"):
             return await self._net.read(request)
         is_repeatable = method == "PUT" if repeatable is None else repeatable

@@ -13,12 +13,8 @@ Members = dict[str, object]
 # A datetime needs a zone, and a date is a day in UTC. A string is either, as in "2026-01-31". A number is in
 # milliseconds since 1970.
 Time = datetime.datetime | datetime.date | str | int
-Duration = (
-    datetime.timedelta | float | str
-)  # a number is in seconds; a string has a unit, such as "30d"
-Users = (
-    str | Set[str]
-)  # JSON has no set, so the value of a request cannot name more than one user
+Duration = datetime.timedelta | float | str  # a number is in seconds; a string has a unit, such as "30d"
+Users = str | Set[str]  # JSON has no set, so the value of a request cannot name more than one user
 Unset = EllipsisType  # the default of a condition, so that a None by mistake cannot widen an erasure
 
 EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
@@ -62,15 +58,8 @@ def filter_members(prefix: str | None) -> Members:
 
 def segment(name: str, value: object) -> str:
     """Returns the value as one part of a path."""
-    is_valid = (
-        isinstance(value, str)
-        and re.fullmatch(TEXT, value)
-        and value not in NOT_IN_PATHS
-    )
-    require(
-        is_valid,
-        f"'{name}' must be a text without control characters, and not empty, '.' or '..'",
-    )
+    is_valid = isinstance(value, str) and re.fullmatch(TEXT, value) and value not in NOT_IN_PATHS
+    require(is_valid, f"'{name}' must be a text without control characters, and not empty, '.' or '..'")
     return quote(str.__str__(value), safe="")
 
 
@@ -89,10 +78,7 @@ def with_name(item: Json) -> Json:
 
 def whole(name: str, value: int, lowest: int = 0, highest: int = 2**63 - 1) -> int:
     is_whole = isinstance(value, int) and not isinstance(value, bool)
-    require(
-        is_whole and lowest <= value <= highest,
-        f"'{name}' must be a whole number from {lowest} to {highest}",
-    )
+    require(is_whole and lowest <= value <= highest, f"'{name}' must be a whole number from {lowest} to {highest}")
     return value
 
 
@@ -104,10 +90,7 @@ def seconds(name: str, value: float, lowest: float = 0) -> float:
 
 def milliseconds_of(name: str, value: datetime.datetime | int) -> int:
     if not isinstance(value, datetime.datetime):
-        require(
-            isinstance(value, int),
-            f"'{name}' must be a datetime, or milliseconds since 1970",
-        )
+        require(isinstance(value, int), f"'{name}' must be a datetime, or milliseconds since 1970")
         return whole(name, value)
     require(value.utcoffset() is not None, f"'{name}' must have a time zone")
     return (value - EPOCH) // datetime.timedelta(milliseconds=1)
@@ -120,50 +103,28 @@ def time_of(name: str, value: Time) -> str:
         return value.isoformat(timespec="milliseconds")
     if isinstance(value, int):
         return str(whole(name, value))
-    is_date = isinstance(value, (datetime.date, str)) and re.match(
-        r"\d{4}-\d\d-\d\d", str(value)
-    )
-    require(
-        is_date,
-        f"'{name}' must be a datetime, a date, a string like '2026-01-31', or milliseconds since 1970",
-    )
+    is_date = isinstance(value, (datetime.date, str)) and re.match(r"\d{4}-\d\d-\d\d", str(value))
+    require(is_date, f"'{name}' must be a datetime, a date, a string like '2026-01-31', or milliseconds since 1970")
     return str(value)
 
 
 def period_members(since: Time | None, until: Time | None) -> Members:
     times = {"since": since, "until": until}
-    return {
-        name: time_of(name, value) for name, value in times.items() if value is not None
-    }
+    return {name: time_of(name, value) for name, value in times.items() if value is not None}
 
 
 def time_members(since: Time | Unset, before: Time | Unset) -> Members:
     """The times of a delete. None is refused, because a missing end would delete more."""
     times = {"since": since, "before": before}
-    return {
-        name: time_of(name, value)
-        for name, value in times.items()
-        if not isinstance(value, Unset)
-    }
+    return {name: time_of(name, value) for name, value in times.items() if not isinstance(value, Unset)}
 
 
-def id_members(
-    client_msg_no: str, from_uid: str | Unset, sent_before: Time | None
-) -> Members:
+def id_members(client_msg_no: str, from_uid: str | Unset, sent_before: Time | None) -> Members:
     """Names a message by the application's id. A sender of None is refused, because it must not mean any sender."""
-    names = {"client_msg_no": client_msg_no} | (
-        {} if isinstance(from_uid, Unset) else {"from_uid": from_uid}
-    )
+    names = {"client_msg_no": client_msg_no} | ({} if isinstance(from_uid, Unset) else {"from_uid": from_uid})
     for name, value in names.items():
         require(isinstance(value, str), f"'{name}' must be a text")
-    return given(
-        names
-        | {
-            "sent_before": None
-            if sent_before is None
-            else time_of("sent_before", sent_before)
-        }
-    )
+    return given(names | {"sent_before": None if sent_before is None else time_of("sent_before", sent_before)})
 
 
 def query_text(query: Mapping[str, object]) -> str:
@@ -176,21 +137,12 @@ def query_text(query: Mapping[str, object]) -> str:
             return "true" if value else "false"
         return value if isinstance(value, str) else str(value)
 
-    require(
-        not re.search(r"[\ud800-\udfff]", text_of([*query, *query.values()])),
-        HALF_CHARACTER,
-    )
-    return "&".join(
-        f"{quote(name, safe='')}={quote(text_of(value), safe='')}"
-        for name, value in query.items()
-    )
+    require(not re.search(r"[\ud800-\udfff]", text_of([*query, *query.values()])), HALF_CHARACTER)
+    return "&".join(f"{quote(name, safe='')}={quote(text_of(value), safe='')}" for name, value in query.items())
 
 
 def duration_of(value: Duration | None) -> str | None:
-    require(
-        not isinstance(value, bool),
-        "a duration must be a timedelta, a number of seconds, or a string like '30d'",
-    )
+    require(not isinstance(value, bool), "a duration must be a timedelta, a number of seconds, or a string like '30d'")
     if isinstance(value, datetime.timedelta):
         value = value.total_seconds()
     if isinstance(value, (int, float)):
@@ -218,10 +170,7 @@ def selector_of(
     require(isinstance(everything, bool), "'all' must be True or False")
     selector: Members = {"all": True} if everything else {}
     if not isinstance(from_uid, Unset):
-        require(
-            from_uid and isinstance(from_uid, (str, Set)),
-            "'from_uid' must be a user, or a set of users",
-        )
+        require(from_uid and isinstance(from_uid, (str, Set)), "'from_uid' must be a user, or a set of users")
         if isinstance(from_uid, str):
             selector["from_uid"] = from_uid
         else:
@@ -232,8 +181,5 @@ def selector_of(
     if not isinstance(prefix, Unset):
         selector |= prefix_members(prefix)
     selector |= time_members(since, before)
-    require(
-        selector,
-        "give 'from_uid', 'channel', 'prefix', 'since' or 'before', or all=True",
-    )
+    require(selector, "give 'from_uid', 'channel', 'prefix', 'since' or 'before', or all=True")
     return selector

@@ -5,8 +5,18 @@ import secrets
 import time
 from collections.abc import Iterable, Mapping
 
-from .errors import (AlreadyDeleted, Conflict, Held, Incomplete, Invalid, LetheError, OutcomeUnknown, Unavailable,
-                     problem_of, require)
+from .errors import (
+    AlreadyDeleted,
+    Conflict,
+    Held,
+    Incomplete,
+    Invalid,
+    LetheError,
+    OutcomeUnknown,
+    Unavailable,
+    problem_of,
+    require,
+)
 from .parameters import Members, channel_members, duration_of, given, milliseconds_of, path_of, segment
 from .payloads import Json, payload_members, to_json
 from .shapes import Deleted, Erasure, StartedJob
@@ -26,15 +36,8 @@ def send_write(key: str) -> Write:
 
 def message_body(message: Mapping[str, Json], key: str) -> Members:
     require("payload" in message, "a message must have a 'payload'")
-    require(
-        message.get("from_uid"),
-        "'from_uid' must name a user, so that its messages can be erased",
-    )
-    body = {
-        **message,
-        "client_msg_no": message.get("client_msg_no") or key,
-        "ttl": duration_of(message.get("ttl")),
-    }
+    require(message.get("from_uid"), "'from_uid' must name a user, so that its messages can be erased")
+    body = {**message, "client_msg_no": message.get("client_msg_no") or key, "ttl": duration_of(message.get("ttl"))}
     if message.get("timestamp") is not None:
         body["timestamp"] = milliseconds_of("timestamp", message["timestamp"])
     return given(body) | payload_members(message["payload"])
@@ -52,20 +55,13 @@ def check_stored(results: list[Json]) -> None:
     """Raises an error unless each message of a send is in its channel."""
     if failed := [one for one in results if one.get("status", 200) >= 300]:
         detail = f"{len(failed)} of {len(results)} messages were not stored, the first because: {failed[0]['detail']}"
-        raise Incomplete(
-            problem_of(failed[0]["code"], detail, failed[0]["status"])
-            | {"results": results}
-        )
+        raise Incomplete(problem_of(failed[0]["code"], detail, failed[0]["status"]) | {"results": results})
     if any(one.get("is_deleted") for one in results):
         detail = "'client_msg_no' belongs to a message that was deleted, so the message was not stored again"
-        raise AlreadyDeleted(
-            problem_of("already_deleted", detail) | {"results": results}
-        )
+        raise AlreadyDeleted(problem_of("already_deleted", detail) | {"results": results})
 
 
-async def send_many(
-    net: Transport, messages: Iterable[Mapping[str, Json]], key: str
-) -> list[Json]:
+async def send_many(net: Transport, messages: Iterable[Mapping[str, Json]], key: str) -> list[Json]:
     """A message that cannot be sent gets a result like one that the server refuses, and the others are stored."""
     bodies, refusals = [], {}
     for at, one in enumerate(messages):
@@ -86,45 +82,26 @@ async def send_many(
 
 async def results_of(net: Transport, messages: list[Members], key: str) -> list[Json]:
     """Repeats the whole request while a slot is unavailable. The keys keep a message from being stored twice."""
-    request = Request(
-        "POST", "/v1/messages:batch", {"messages": messages}, expect="results"
-    )
+    request = Request("POST", "/v1/messages:batch", {"messages": messages}, expect="results")
     attempts = Attempts(net, Write(retry_key=key))
     while True:
         results: list[Json] = (await net.call(request, attempts)).value["results"]
         failed = [one for one in results if one["status"] >= 500]
         if not failed:
             return results
-        may_have_stored = any(
-            one["status"] < 300 or one["status"] in MAYBE_APPLIED for one in results
-        )
+        may_have_stored = any(one["status"] < 300 or one["status"] in MAYBE_APPLIED for one in results)
         await attempts.failed(Failed(failed[0], may_have_stored))
 
 
-async def delete(
-    net: Transport,
-    channel: str,
-    selection: Members,
-    options: Members,
-    if_match: str | None,
-) -> Deleted:
+async def delete(net: Transport, channel: str, selection: Members, options: Members, if_match: str | None) -> Deleted:
     """A selection that depends on the state of the channel is first turned into ranges, which can be repeated."""
     path = path_of(channel) + "/deletes"
-    request = Request(
-        "POST",
-        path,
-        given(selection | options),
-        headers=condition(if_match),
-        expect="ranges",
-    )
+    request = Request("POST", path, given(selection | options), headers=condition(if_match), expect="ranges")
     write = Write(is_harmless_late=True)  # it names seqs, which are never used again
     deleted: Deleted
     if options["dry_run"]:
         deleted = await net.read(request)
-    elif not any(
-        selection.get(name) is not None
-        for name in ("client_msg_no", "keep", "since", "before", "clamp")
-    ):
+    elif not any(selection.get(name) is not None for name in ("client_msg_no", "keep", "since", "before", "clamp")):
         deleted = await net.write(request, write)
     else:
         request.body = given(selection | options | {"dry_run": True})
@@ -132,12 +109,8 @@ async def delete(
         deleted["dry_run"] = False
         if ranges := deleted["ranges"]:
             # With `clamp`, it also succeeds if the channel was forgotten meanwhile.
-            request.body = request.retry_body = given(
-                options | {"ranges": ranges, "clamp": True}
-            )
-            if not if_match and (
-                selection.get("keep") == 0 or selection.keys() == {"since"}
-            ):
+            request.body = request.retry_body = given(options | {"ranges": ranges, "clamp": True})
+            if not if_match and (selection.get("keep") == 0 or selection.keys() == {"since"}):
                 # Only the node can find the end so that no conditional send survives.
                 request.body, write = given(selection | options), Write()
             try:
@@ -159,49 +132,31 @@ async def remove(net: Transport, path: str) -> None:
 
 def result_of(shape: type, reply: Json, **members: object) -> Json:
     """Returns those members of the reply that `shape` has, and the given ones."""
-    return {name: reply[name] for name in shape.__annotations__ if name in reply} | {
-        "job_id": reply["id"],
-        **members,
-    }
+    return {name: reply[name] for name in shape.__annotations__ if name in reply} | {"job_id": reply["id"], **members}
 
 
 async def start_job(net: Transport, body: Members) -> StartedJob:
     """The salt is new for each call. With an old one, the server would return the old job and delete nothing."""
     salt = new_key()
-    begun = await net.write(
-        Request(
-            "POST", "/v1/messages:delete", given(body | {"salt": salt}), expect="id"
-        )
-    )
+    begun = await net.write(Request("POST", "/v1/messages:delete", given(body | {"salt": salt}), expect="id"))
     job: StartedJob = result_of(StartedJob, begun, salt=salt)
     return job
 
 
-async def state(
-    net: Transport, path: str, expect: str, wait_for: str | None, wait: float
-) -> Json:
+async def state(net: Transport, path: str, expect: str, wait_for: str | None, wait: float) -> Json:
     """Reads a delete or a job, until it has reached the state `wait_for` or `wait` seconds have passed."""
     end = time.monotonic() + wait
     while True:
         hold = min(end - time.monotonic(), MAX_WAIT) if wait_for else 0
         query = {"wait_for": wait_for if hold > 0 else None}
-        reply = await net.read(
-            Request("GET", path, query=query, expect=expect, wait=hold)
-        )
+        reply = await net.read(Request("GET", path, query=query, expect=expect, wait=hold))
         has_stopped = reply.get("state") in ("failed", "cancelled")
-        if (
-            not wait_for
-            or reply.get(f"{wait_for}_everywhere")
-            or has_stopped
-            or time.monotonic() >= end
-        ):
+        if not wait_for or reply.get(f"{wait_for}_everywhere") or has_stopped or time.monotonic() >= end:
             return reply
         await net.waiter.wait(None, timeout=PAUSE)
 
 
-async def certificate(
-    net: Transport, path: str, wait: float, job_id: str | None = None
-) -> str:
+async def certificate(net: Transport, path: str, wait: float, job_id: str | None = None) -> str:
     """Raises Conflict if the certificate is not ready after `wait` seconds."""
     end = time.monotonic() + wait
     while True:
@@ -212,9 +167,7 @@ async def certificate(
         except (Conflict, Held, Unavailable) as error:
             if job_id and not isinstance(error, Unavailable):
                 with contextlib.suppress(Unavailable):
-                    check_job(
-                        await net.read(Request("GET", job_path(job_id), expect="state"))
-                    )
+                    check_job(await net.read(Request("GET", job_path(job_id), expect="state")))
             if isinstance(error, Held) or time.monotonic() >= end:
                 raise
         await net.waiter.wait(None, timeout=PAUSE)
@@ -225,37 +178,23 @@ def check_job(job: Json) -> None:
     if job["state"] == "held":
         count = job["held_message_count"]
         detail = f"a legal hold keeps {count} messages, and the others are deleted: erase again when it is lifted"
-        raise Held(
-            problem_of("held", detail, 423)
-            | {"job_id": job["id"], "held_message_count": count}
-        ) from None
+        raise Held(problem_of("held", detail, 423) | {"job_id": job["id"], "held_message_count": count}) from None
     if job["state"] in ("failed", "cancelled"):
         detail = f"the job has ended in the state '{job['state']}', so messages may remain: erase again"
-        raise Incomplete(
-            problem_of(job["state"], detail) | {"job_id": job["id"]}
-        ) from None
+        raise Incomplete(problem_of(job["state"], detail) | {"job_id": job["id"]}) from None
 
 
 def job_path(job_id: str) -> str:
     return "/v1/jobs/" + segment("job_id", job_id)
 
 
-async def erase(
-    net: Transport, body: Members, salt: str | None, resume: bool, wait: float | None
-) -> Erasure:
+async def erase(net: Transport, body: Members, salt: str | None, resume: bool, wait: float | None) -> Erasure:
     """Repeats one request until the server gives a verdict. The first one does not wait, so that the id is known."""
     end = time.monotonic() + (3600 if wait is None else wait)
     is_new = salt is None
     salt = new_key() if salt is None else salt
     body = given(body | {"salt": salt})
-    request = Request(
-        "POST",
-        "/v1/erasures",
-        body,
-        {"resume": is_new or resume},
-        expect="state",
-        silence=SCAN_TIME,
-    )
+    request = Request("POST", "/v1/erasures", body, {"resume": is_new or resume}, expect="state", silence=SCAN_TIME)
     try:
         reply = await net.write(request)
     except OutcomeUnknown as error:
@@ -266,23 +205,11 @@ async def erase(
     erasure: Erasure | None = None
     while True:
         if "certificate" in reply and (reply["resume"] or reply["state"] != "open"):
-            erasure = result_of(
-                Erasure,
-                reply,
-                salt=salt,
-                repeated=repeated,
-                certificate=to_json(reply["certificate"]),
-            )
-        if (
-            reply["state"] != "open"
-            or time.monotonic() >= end
-            or (wait is None and reply["stalled"])
-        ):
+            erasure = result_of(Erasure, reply, salt=salt, repeated=repeated, certificate=to_json(reply["certificate"]))
+        if reply["state"] != "open" or time.monotonic() >= end or (wait is None and reply["stalled"]):
             break
         await net.waiter.wait(None, timeout=PAUSE)
-        request.query, request.wait = {"resume": reply["resume"]}, min(
-            end - time.monotonic(), MAX_WAIT
-        )
+        request.query, request.wait = {"resume": reply["resume"]}, min(end - time.monotonic(), MAX_WAIT)
         try:
             reply, failure = await net.read(request), None
         except LetheError as error:
