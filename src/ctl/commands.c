@@ -30,7 +30,7 @@ const struct ctl_command ctl_commands[] = {
      ctl_run_changes, false},
     {"import", "[FILE]", 0, 1, " channel connections batch adjust-times dry-run yes ",
      "import messages from a file or standard input, one JSON object per line; skip those imported before", ctl_run_import, false},
-    {"export", "[TYPE/ID]", 0, 1, " all file channel-type channel-prefix start-seq end-seq consistency ",
+    {"export", "[TYPE/ID]", 0, 1, " all file channel-type channel-prefix start-seq end-seq consistency wait ",
      "write messages, deleted seqs and settings as lines of JSON, which import reads", ctl_run_export, false},
     {"delete", "TYPE/ID [SEQ|START-END ...]", 1, CTL_WORDS_MAX,
      OWN_ID " keep since before all clamp erase reason operator dry-run yes ",

@@ -24,6 +24,7 @@ const struct ctl_flag_text ctl_flag_texts[] = {
     {"export", "all", "export all channels, or those of --channel-type and --channel-prefix"},
     {"export", "start-seq", "start at this seq in each channel"},
     {"export", "end-seq", "end at this seq in each channel"},
+    {"export", "wait", "wait at most TIME for an open message to end, and then export open ones as they are (default: 2m)"},
     {"delete", "all", "delete all messages of the channel"},
     {"delete-log list", "limit", "show at most N deletes (default: the newest 100; with -o ndjson or csv, all)"},
     {"delete-log list", "since", "start at this time: 2026-01-31 (in UTC), 2026-01-31T09:30Z, milliseconds since 1970, or relative like -1h"},

@@ -5,6 +5,9 @@
  * existed when its first page was read. So it ends even if messages keep arriving, for example from an import of its
  * own output.
  *
+ * An import cannot change a message that it has stored, so half of an open message would stop the import of each later
+ * export. The export therefore ends before an open message that is the last of its channel, and waits for any other.
+ *
  * `export` reads channels page by page, or small ones in groups. The server cannot tell these from other reads, so one request says that an
  * export begins, for the audit log. `messages export` reads one stream of the messages that a selector matches. Each
  * line of that stream has a cursor, with which a new request can continue after that line. */
@@ -22,6 +25,7 @@
 #include <string.h>
 
 enum { PAGE_MESSAGES = 1000, RETRY_MS = 500, WRITE_BYTES = 64 * 1024 };
+enum { OPEN_WAIT_MS = 120 * 1000, OPEN_POLL_MS = 200 }; /* the wait outlasts the default lease of a dead writer */
 
 struct export
 {
@@ -31,6 +35,8 @@ struct export
     struct client_progress progress;
     struct buf path, line;
     uint64_t message_count, damaged_count, expired_count;
+    uint64_t left_out_count;     /* open messages at the end of their channels */
+    uint64_t open_count;         /* messages that were written while open. After the first, no wait is made */
     uint64_t held_channel_count; /* how many of the listed channels are under a legal hold */
     struct export_group group;   /* the listed channels that are not written yet */
     /* The channel that is being exported: */
@@ -122,8 +128,13 @@ static int append_channel_state(struct export *export, bool is_gap)
     return code;
 }
 
-/* The callback for each message or gap of a channel: writes it as one line of JSON. arg is the struct export. An error
- * is left in export->code, and later calls then do nothing. */
+static bool is_open(const struct jvalue *message)
+{
+    return strcmp(client_json_text(message, "state", ""), "open") == 0;
+}
+
+/* Writes a message or a gap of a channel as one line of JSON. arg is the struct export. An error is left in
+ * export->code, and later calls then do nothing. */
 static void write_item(const struct ctl_item *item, void *arg)
 {
     struct export *export = arg;
@@ -133,6 +144,7 @@ static void write_item(const struct ctl_item *item, void *arg)
 
     begin_line(export);
     if (item->gap == NULL) {
+        export->open_count += is_open(item->json);
         /* A message: begin_line has opened an object that names the channel. Copy the message's members into it. */
         buf_append_string(line, ",");
         buf_append(line, item->json->raw.data + 1, item->json->raw.len - 2); /* without the braces */
@@ -176,17 +188,68 @@ static void make_page_path(struct export *export, const struct ctl_channel *chan
         client_url_append_query(&export->path, "consistency", flags->consistency);
 }
 
-/* Like write_item, for a channel whose gaps are all deleted. arg is the struct export. */
-static void write_item_of_whole(const struct ctl_item *item, void *arg)
+/* Reads an open message until it has ended or --wait is over, and writes what is then at its seq. */
+static void write_when_ended(struct export *export, uint64_t seq)
 {
-    write_item(item->gap == NULL ? item : &(struct ctl_item){item->start, item->end, .gap = "deleted"}, arg);
+    const struct ctl_flags *flags = &export->ctl->flags;
+    uint64_t end_ms = clock_mono_ms() + (flags->has_wait ? flags->wait_ms : OPEN_WAIT_MS);
+    struct jvalue *page = NULL;
+    make_page_path(export, export->channel, seq, seq);
+    for (;;) {
+        export->code = ctl_get_messages(export->ctl, buf_string(&export->path), &page);
+        if (!is_open(client_json_first(client_json_find(page, "messages"))) || clock_mono_ms() >= end_ms)
+            break;
+        client_json_free(page);
+        page = NULL;
+        ctl_sleep_ms(OPEN_POLL_MS);
+    }
+
+    uint64_t outer_expired_by_ms = export->expired_by_ms;
+    export->expired_count += client_json_u64(page, "expired_count", 0);
+    export->expired_by_ms = client_json_u64(page, "expired_before", 0);
+    if (ctl_each_seq(page, seq, write_item, export) == seq) /* the channel was forgotten meanwhile */
+        write_item(&(struct ctl_item){.start = seq, .end = seq, .gap = "deleted"}, export);
+    export->expired_by_ms = outer_expired_by_ms;
+    client_json_free(page);
+}
+
+/* Lowers export->to_seq if that message is open, before the page is written. An item of the page must precede it,
+ * because the last line of a channel carries the channel's state. */
+static void end_before_open_message(struct export *export, const struct jvalue *page, uint64_t from_seq)
+{
+    if (export->ctl->flags.has_to_seq || export->to_seq <= from_seq)
+        return;
+    JSON_EACH (message, client_json_find(page, "messages"))
+        if (message->next == NULL && is_open(message) && client_json_u64(message, "message_seq", 0) == export->to_seq) {
+            export->to_seq--;
+            export->left_out_count++;
+        }
+}
+
+/* The callback for each message or gap of a page. arg is the struct export. */
+static void export_item(const struct ctl_item *item, void *arg)
+{
+    struct export *export = arg;
+    if (export->code != CTL_OK || item->start > export->to_seq)
+        return;
+    if (item->gap == NULL && is_open(item->json) && export->open_count == 0)
+        write_when_ended(export, item->start);
+    else
+        write_item(item, export);
+}
+
+/* Like export_item, for a channel whose gaps are all deleted. */
+static void export_item_of_whole(const struct ctl_item *item, void *arg)
+{
+    export_item(item->gap == NULL ? item : &(struct ctl_item){item->start, item->end, .gap = "deleted"}, arg);
 }
 
 /* Writes the messages and gaps of a channel that its group has read. */
 static int export_whole(struct export *export, const struct jvalue *whole)
 {
     export->to_seq = client_json_u64(whole, "last_seq", 0);
-    uint64_t next_seq = ctl_each_seq(whole, /* next_seq */ 1, write_item_of_whole, export);
+    end_before_open_message(export, whole, /* from_seq */ 1);
+    uint64_t next_seq = ctl_each_seq(whole, /* next_seq */ 1, export_item_of_whole, export);
     if (next_seq <= export->to_seq)
         write_item(&(struct ctl_item){.start = next_seq, .end = export->to_seq, .gap = "deleted"}, export);
     client_progress_set(&export->progress, export->message_count);
@@ -222,12 +285,13 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         uint64_t last_seq = client_json_u64(page, "last_seq", 0);
         if (export->to_seq == 0 || export->to_seq > last_seq)
             export->to_seq = last_seq;
+        end_before_open_message(export, page, from_seq);
 
         export->expired_count += client_json_u64(page, "expired_count", 0);
         export->expired_by_ms = client_json_u64(page, "expired_before", 0);
 
         /* next_seq is the first seq after the page. */
-        uint64_t next_seq = ctl_each_seq(page, from_seq, write_item, export);
+        uint64_t next_seq = ctl_each_seq(page, from_seq, export_item, export);
         has_next_page = client_json_bool(page, "more", false);
         if (has_next_page && next_seq == from_seq)
             export->code =
@@ -357,6 +421,12 @@ static int close_output(struct export *export, int code)
     if (code == CTL_OK && export->expired_count > 0)
         ctl_notice("left out %s whose time is over, although the server has not deleted them yet",
                    client_plural(export->expired_count, "message").text);
+    if (code == CTL_OK && export->left_out_count > 0)
+        ctl_notice("left out %s that a writer has not finished",
+                   client_plural(export->left_out_count, "open message").text);
+    if (code == CTL_OK && export->open_count > 0)
+        ctl_notice("the export has %s, which an import stores as stopped, and no later import can complete",
+                   client_plural(export->open_count, "open message").text);
     buf_done(&export->path);
     buf_done(&export->line);
     return code;

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Messages that grow: their writers, their readers, and what deletes and holds do to them."""
+import concurrent.futures
 import json
 import os
 import threading
@@ -234,7 +235,7 @@ def test_an_import_never_completes_an_open_message(daemon):
     client.send(room, "question")
     client.send(room, "half", state="open", question_seq=1)
     path = os.path.join(daemon.directory, "open.ndjson")
-    equal(lethectl(daemon, f"lethectl export 2/open-export >{path}")[0], 0)
+    equal(lethectl(daemon, f"lethectl export 2/open-export --end-seq 2 --wait=1ms >{path}")[0], 0)
     close(client, room, 2, offset=4, text=" and all")
     for target in "2/open-copy", "2/open-copy", "2/open-export":
         code, out, err = lethectl(daemon, f"lethectl import --channel {target} {path}")
@@ -242,6 +243,33 @@ def test_an_import_never_completes_an_open_message(daemon):
     equal(shown(client.page((2, "open-copy"))["messages"])[1], (2, "stopped", "half"))
     out = lethectl(daemon, "lethectl get 2/open-copy")[1]
     check("half (stopped)" in out, out)
+
+
+def test_exports_of_a_live_channel_can_be_imported_in_turn(daemon):
+    """Both ways to read a channel: in pages, and in a group."""
+    client = Client(daemon)
+    for name, words in ("open-paged", "2/open-paged"), ("open-grouped", "--all --channel-prefix open-grouped"):
+        room, copy = (2, name), (2, f"copy-{name}")
+
+        def export_and_import():
+            code, out, err = lethectl(daemon, f"lethectl export {words} | lethectl import --channel 2/{copy[1]}")
+            equal(code, 0, out + err)
+            return shown(client.page(copy)["messages"])
+
+        client.send(room, "question")
+        client.send(room, "half", state="open", lease="1h")
+        equal(export_and_import(), [(1, None, "question")])
+
+        begin(client, room)
+        client.send(room, "later")
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            copied = pool.submit(export_and_import)
+            has_ended = concurrent.futures.wait([copied], 0.5).done
+            close(client, room, 2, offset=4, text=" and all")
+            close(client, room, 3, state="abandoned")
+        check(not has_ended, "the export waits")
+        wanted = [(1, None, "question"), (2, None, "half and all"), (4, None, "later")]
+        equal((copied.result(), export_and_import()), (wanted, wanted))
 
 
 def test_roles_for_open_messages(_daemon):
