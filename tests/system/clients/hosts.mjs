@@ -176,6 +176,27 @@ const tests = {
     assert.deepEqual((await all(client.history("9/aborted"))).map((one) => one.payload), ["why?", { text: "ab" }]);
   },
 
+  async "an aborted answer can be made again at once"() {
+    for (const word of ['"open"', "half"]) {
+      const control = new AbortController();
+      async function abortingFetch(url, init) {
+        if (init.body?.includes('"abandoned"')) await sleep(100);
+        const response = await fetch(url, init);
+        if (init.body?.includes(word)) control.abort();
+        return response;
+      }
+      async function* words() {
+        yield "half";
+        await new Promise(() => {});
+      }
+      const client = new Client(server, { fetch: abortingFetch });
+      const seq = (await client.send("9/again", "why?", ann)).message_seq;
+      const writing = client.streamAnswer("9/again", seq, words(), { ...ann, signal: control.signal });
+      await assert.rejects(writing, { name: "AbortError" });
+      assert.equal((await client.streamAnswer("9/again", seq, ["all"], ann)).duplicate, false);
+    }
+  },
+
   async "options are checked, times are milliseconds, and retries are logged"() {
     const lines = [];
     const logger = { info: (line) => lines.push(line) };

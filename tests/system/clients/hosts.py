@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 
+import anyio
 import httpx
 import uvloop
 
@@ -344,6 +345,35 @@ def test_an_answer_ends_with_its_task():
         await client.close()
 
     asyncio.run(main())
+
+
+def test_a_cancelled_answer_leaves_nothing():
+    """The cancel comes with the reply to the begin or to an append. Starlette cancels with a scope of anyio."""
+
+    async def words():
+        yield "half"
+        await asyncio.sleep(LONG)
+
+    async def main(word):
+        async def cancel(response):
+            if word in response.request.content:
+                scope.cancel()
+                await asyncio.sleep(0.05)
+
+        async with httpx.AsyncClient(trust_env=False, event_hooks={"response": [cancel]}) as http:
+            client, scope = lethe.AsyncClient(SERVER, http_client=http), anyio.CancelScope()
+            seq = (await client.send("9/scoped", "why?", from_uid="ann"))["message_seq"]
+            with scope:
+                await client.stream_answer("9/scoped", seq, words(), from_uid="ann", ttl=LONG)
+            async with asyncio.timeout(PATIENCE):
+                while (await client.channel("9/scoped"))["last_seq"] == seq:
+                    await asyncio.sleep(0.01)
+                events = [one async for one in client.follow_answer("9/scoped", seq, from_uid="ann", wait=0)]
+            assert (scope.cancel_called, events[-1]) == (True, {"event": "gone"})
+            await client.close()
+
+    for word in b'"open"', b"half":
+        asyncio.run(main(word))
 
 
 for name, test in list(globals().items()):

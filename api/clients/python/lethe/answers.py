@@ -18,6 +18,7 @@ OnBegin = Callable[[Sent], object]
 
 FIRST_PAUSE = 0.1  # seconds before the first append. Each reply names the next pause
 RENEW_PAUSE = 1  # seconds between two appends while the source is silent. Their refusal is how a stop arrives
+GRACE = 5  # seconds for which a cancelled call waits until its answer is deleted
 LATE = ("client_msg_no_reused", "seq_deleted", "seq_not_found")  # of a begin that another request has overtaken
 DELETED = "answer_deleted", "the question or the answer was deleted, so the answer is not stored"
 IN_PROGRESS = "answer_in_progress", "another call is writing this answer"
@@ -46,7 +47,6 @@ async def stop(answer: Answer) -> Message:
 async def begin(answer: Answer, members: Members) -> Sent:
     """Returns a `duplicate` if the answer is stored already. A name stays taken after the delete of its message."""
     key, may_be_ours = answer.key, False
-    await answer.load()
     while not (message := answer.message):
         if answer.question_seq not in answer.seen:
             raise Conflict(problem_of(*DELETED))
@@ -121,12 +121,29 @@ class Writer:
                         self.offset += len(added)
             reading.result()
 
-    async def write(self, members: Members, payload: Callable[[str], Payload], on_begin: OnBegin | None) -> Sent:
-        try:
+    async def begin(self, members: Members) -> Sent:
+        async with self.waiter.turn(self):
+            require(self.source.is_wanted, "the answer has ended")
             sent = await begin(self.answer, members | {"lease": self.lease})
+            self.seq = 0 if sent["duplicate"] else sent["message_seq"]
+            return sent
+
+    async def abandon(self) -> None:
+        try:
+            async with self.waiter.turn(self):  # after a begin that is on its way
+                if self.seq:
+                    await post(self.answer, self.seq, "close", {"state": "abandoned"})
+        except LetheError as failure:  # it must not hide the cause
+            logger.info("an answer is left to its lease, after %s", failure.code)
+
+    async def write(self, members: Members, payload: Callable[[str], Payload], on_begin: OnBegin | None) -> Sent:
+        """The begin and the cleanup outlast a cancel, which anyio repeats at each `await`."""
+        try:
+            await self.answer.load()
+            await self.waiter.wait(None, beginning := self.waiter.start(lambda: self.begin(members)))
+            sent: Sent = beginning.result()
             if sent["duplicate"]:
                 return sent
-            self.seq = sent["message_seq"]
             if on_begin:
                 await self.waiter.result_of(on_begin(sent))
             await self.append_all()
@@ -140,11 +157,8 @@ class Writer:
             if isinstance(error, Conflict) and error.code == "message_closed" and not self.seq:  # a stop
                 sent["duplicate"] = True
                 return sent
-            try:
-                if self.seq:
-                    await post(self.answer, self.seq, "close", {"state": "abandoned"})
-            except LetheError as failure:  # it must not hide the cause
-                logger.info("an answer is left to its lease, after %s", failure.code)
+            grace = None if isinstance(error, Exception) else GRACE
+            await self.waiter.wait(None, self.waiter.start(self.abandon), grace)
             raise
         finally:
             if not self.has_read:

@@ -64,6 +64,7 @@ class Stop:
 
 # Who has the turn for a key. The future ends with the turn.
 turns: dict[Hashable, concurrent.futures.Future[None]] = {}
+started: set[Pending] = set()  # an event loop has only weak references to its tasks
 
 
 class Waiter:
@@ -99,6 +100,14 @@ class Waiter:
 
     async def complete(self, awaitable: Awaitable[T]) -> T:
         return await awaitable
+
+    def start(self, work: Callable[[], Awaitable[object]]) -> Pending:
+        """Runs `work` where no cancel of the caller reaches it."""
+        task = asyncio.ensure_future(work())
+        started.add(task)
+        task.add_done_callback(started.discard)
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())  # the caller may have left
+        return task
 
     @contextlib.asynccontextmanager
     async def running(self, work: Callable[[], Awaitable[None]]) -> AsyncIterator[Pending]:
@@ -141,10 +150,8 @@ class BlockingWaiter(Waiter):
         detail = "an async method or callback needs AsyncClient, mark_read_async or trim_async"
         raise Invalid(problem_of("bad_parameter", detail))
 
-    @contextlib.asynccontextmanager
-    async def running(self, work: Callable[[], Awaitable[None]]) -> AsyncIterator[Pending]:
-        """A thread cannot be cancelled, so it can outlast the block."""
-        future: concurrent.futures.Future[None] = concurrent.futures.Future()
+    def start(self, work: Callable[[], Awaitable[object]]) -> Pending:
+        future: concurrent.futures.Future[object] = concurrent.futures.Future()
 
         def run() -> None:
             try:
@@ -153,7 +160,12 @@ class BlockingWaiter(Waiter):
                 future.set_exception(error)
 
         threading.Thread(target=contextvars.copy_context().run, args=(run,), name="lethe", daemon=True).start()
-        yield future
+        return future
+
+    @contextlib.asynccontextmanager
+    async def running(self, work: Callable[[], Awaitable[None]]) -> AsyncIterator[Pending]:
+        """A thread cannot be cancelled, so it can outlast the block."""
+        yield self.start(work)
 
 
 def finish(call: Awaitable[T]) -> T:

@@ -7,7 +7,7 @@ import { type Members, durationOf, whole } from "./parameters.js";
 import { type Json, payloadMembers } from "./payloads.js";
 import type { Message, Sent } from "./shapes.js";
 import { Attempts, type Call } from "./transport.js";
-import { checkSignal, now, waitFor } from "./waiting.js";
+import { type Signal, Stop, checkSignal, now, onAbort, waitFor } from "./waiting.js";
 import * as writes from "./writes.js";
 
 export type Pieces = Iterable<string> | AsyncIterable<string>;
@@ -18,6 +18,8 @@ const MAX_BYTES = 1 << 20;
 const FIRST_PAUSE = 100;
 /** Between two appends while the source is silent. Their refusal is how a stop arrives. */
 const RENEW_PAUSE = 1000;
+/** For which an aborted call waits until its answer is deleted. */
+const GRACE = 5000;
 /** After these statuses, it does not matter whether an earlier attempt was applied. */
 const WRITE = { isHarmlessLate: true, finalStatuses: [404, 409, 410] };
 /** Of a begin that another request has overtaken. */
@@ -28,7 +30,7 @@ const deleted = () =>
 const inProgress = () => new Conflict(problemOf("answer_in_progress", "another call is writing this answer"));
 const bytesOf = (text: string) => new TextEncoder().encode(text).length;
 
-function post(answer: Answer, end: string, body: Members, signal?: AbortSignal, retryKey?: string): Promise<Json> {
+function post(answer: Answer, end: string, body: Members, signal?: Signal, retryKey?: string): Promise<Json> {
   const call: Call = { method: "POST", path: `${answer.path}/${end}`, body, expect: "length", signal };
   return answer.net.write(call, { ...WRITE, retryKey });
 }
@@ -48,7 +50,7 @@ export async function stopAnswer(answer: Answer): Promise<Message> {
 }
 
 /** Returns a `duplicate` if the answer is stored already. A name stays taken after the delete of its message. */
-async function begin(answer: Answer, options: StreamAnswerOptions, lease: number): Promise<Sent> {
+async function begin(answer: Answer, options: StreamAnswerOptions, lease: number, late: Stop): Promise<Sent> {
   const { fromUid, timestamp, signal } = options;
   const members = { state: "open", question_seq: answer.questionSeq, lease: durationOf(lease) };
   let [key, mayBeOurs] = [answer.key, false];
@@ -56,7 +58,7 @@ async function begin(answer: Answer, options: StreamAnswerOptions, lease: number
   while (!answer.message()) {
     if (!answer.hasQuestion()) throw deleted();
     const body = { ...writes.messageBody({ payload: "", fromUid, timestamp }, key), ...members };
-    const call: Call = { method: "POST", path: answer.path, body, expect: "message_seq", signal };
+    const call: Call = { method: "POST", path: answer.path, body, expect: "message_seq", signal: late };
     const attempts = new Attempts(answer.net, signal, WRITE);
     const reply = await answer.net.call(call, attempts).catch(async (error) => {
       if (!LATE.includes(error?.code)) throw error;
@@ -82,7 +84,18 @@ async function begin(answer: Answer, options: StreamAnswerOptions, lease: number
   return { message_seq, message_id, client_msg_no, timestamp: found.timestamp, duplicate: found.state !== "open" };
 }
 
+/** A begin that is on its way and the cleanup outlast an abort, so that the caller can answer again at once. */
 export async function streamAnswer(answer: Answer, pieces: Pieces, options: StreamAnswerOptions): Promise<Sent> {
+  const late = new Stop();
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  const withdraw = onAbort(options.signal, () => (timer = setTimeout(() => late.abort(), GRACE)));
+  return writeAnswer(answer, pieces, options, late).finally(() => {
+    withdraw();
+    clearTimeout(timer);
+  });
+}
+
+async function writeAnswer(answer: Answer, pieces: Pieces, options: StreamAnswerOptions, late: Stop): Promise<Sent> {
   const { payload = (text: string) => text, onBegin, signal } = options;
   const lease = whole("ttl", options.ttl ?? 60_000, 1000);
   const source: Json = pieces;
@@ -124,9 +137,10 @@ export async function streamAnswer(answer: Answer, pieces: Pieces, options: Stre
     });
   }
 
-  const sent = await begin(answer, options, lease).catch(notStored);
+  const sent = await begin(answer, options, lease, late).catch(notStored);
   if (sent.duplicate) return sent;
   try {
+    checkSignal(signal);
     await onBegin?.(sent);
     let wake = () => {};
     const collecting = collect().finally(() => {
@@ -153,10 +167,9 @@ export async function streamAnswer(answer: Answer, pieces: Pieces, options: Stre
     isOver = true;
     if (!isOurs && error instanceof Conflict && error.code === "message_closed") return { ...sent, duplicate: true };
     if (!isOurs) throw error;
-    const abandoning = post(answer, `${sent.message_seq}:close`, { state: "abandoned" }).then(() => {}, (failure) => {
+    await post(answer, `${sent.message_seq}:close`, { state: "abandoned" }, late).catch((failure) => {
       answer.net.logger?.info(`lethe: an answer is left to its lease, after ${failure.code}`); // not to hide the cause
     });
-    if (!signal?.aborted) await waitFor(abandoning, signal); // an abort ends the wait, but not the work
     throw error;
   }
 }
