@@ -289,19 +289,48 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
     static const struct range ranges[] = {{3, 9}, {12, 12}, {400, 70000}};
     switch (kind) {
     case 5:
-        record_message_encode(
-            value, key, 3,
-            &(struct row_message){message_id_of(3, 70, 2),
-                                  1234567,
-                                  {text, text, text, text, "0123456789abcde", PAYLOAD_UTF8, {1, 0, 1}, 3, 60, 1, 5, 4},
-                                  totals,
-                                  {8, totals}});
+        record_message_encode(value, key, 3,
+                              &(struct row_message){message_id_of(3, 70, 2),
+                                                    1234567,
+                                                    {text,
+                                                     text,
+                                                     text,
+                                                     text,
+                                                     "0123456789abcde",
+                                                     PAYLOAD_UTF8,
+                                                     {1, 0, 1},
+                                                     3,
+                                                     60,
+                                                     1,
+                                                     5,
+                                                     4,
+                                                     MESSAGE_OPEN,
+                                                     30,
+                                                     2},
+                                                    totals,
+                                                    {8, totals, true, 1}});
         break;
     case 6:
-        record_channel_encode(
-            value, key,
-            &(struct row_channel){
-                7, 1, 300, 2, totals, 4, 400, 1, 2, text, BYTES_NONE, 9, {250, 3}, 4, {1, 4}, {5, 6, {7, 8}}});
+        record_channel_encode(value, key,
+                              &(struct row_channel){7,
+                                                    1,
+                                                    300,
+                                                    2,
+                                                    totals,
+                                                    4,
+                                                    400,
+                                                    1,
+                                                    2,
+                                                    text,
+                                                    BYTES_NONE,
+                                                    9,
+                                                    {250, 3},
+                                                    4,
+                                                    {1, 4},
+                                                    {5, 6, {7, 8}},
+                                                    text,
+                                                    6,
+                                                    {2, 100, 200}});
         break;
     case 8:
         record_delete_record_encode(

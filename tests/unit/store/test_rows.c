@@ -70,8 +70,8 @@ START_TEST(a_channel_is_read_as_it_was_written)
     struct fixture f;
     fixture_open(&f, _i);
     struct row_channel row = {
-        11, 12,       13, 14,       {15, {16, 17}},     18,          19, 22, 20, TEXT("ret"), TEXT("skip"),
-        21, {23, 24}, 25, {26, 27}, {28, 29, {30, 31}}, {32, 33, 34}};
+        11, 12,       13, 14,       {15, {16, 17}},     18,           19, 22,          20, TEXT("ret"), TEXT("skip"),
+        21, {23, 24}, 25, {26, 27}, {28, 29, {30, 31}}, TEXT("open"), 35, {32, 33, 34}};
     struct row_channel got;
     struct store_value value;
     store_value_init(&value);
@@ -92,6 +92,8 @@ START_TEST(a_channel_is_read_as_it_was_written)
     ck_assert(got.gap.last_seq == 32 && got.gap.since_ms == 33 && got.gap.until_ms == 34);
     assert_bytes(got.retention, row.retention);
     assert_bytes(got.skipped, row.skipped);
+    assert_bytes(got.open, row.open);
+    ck_assert_uint_eq(got.closed_index, 35);
     assert_err(store_get_channel(f.store, NULL, 63, channel_of(254, "c"), &value, &got), ERR_NOT_FOUND);
     store_value_done(&value);
     fixture_done(&f);
