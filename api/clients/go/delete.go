@@ -156,8 +156,8 @@ func (c *Client) delete(ctx context.Context, channel string, s selection, option
 		return planned, err
 	}
 
-	// With Clamp, it also succeeds if the channel was forgotten meanwhile.
-	fixed := bodyOf(selection{Ranges: planned.Ranges, Clamp: true}, false)
+	// With Clamp, it also succeeds if the channel was forgotten meanwhile. One message is not worth its read.
+	fixed := bodyOf(selection{Ranges: planned.Ranges, Clamp: s.ClientMsgNo == ""}, false)
 	first := fixed
 	if o.IfMatch == nil && ((s.Keep != nil && *s.Keep == 0) || (s.Since != "" && s.Before == "")) {
 		first, e = bodyOf(s, false), &effect{} // only the node can find the end so that no conditional send survives

@@ -39,7 +39,7 @@ OWN_MEMBERS = {
     "delete_ranges": {"ranges"},
     "delete_before": {"before", "dry_run", "ranges", "clamp"},  # a dry run, and then its ranges
     "delete_since": {"since", "dry_run", "ranges", "clamp"},
-    "delete_by_id": {"client_msg_no", "dry_run", "ranges", "clamp"},
+    "delete_by_id": {"client_msg_no", "dry_run", "ranges"},
     "clear": {"keep", "dry_run", "ranges", "clamp"},
     "erase": {"erase", "salt", "wait", "resume"},
     "start_delete": {"salt"},

@@ -108,8 +108,9 @@ async def delete(net: Transport, channel: str, selection: Members, options: Memb
         deleted = await net.read(request)
         deleted["dry_run"] = False
         if ranges := deleted["ranges"]:
-            # With `clamp`, it also succeeds if the channel was forgotten meanwhile.
-            request.body = request.retry_body = given(options | {"ranges": ranges, "clamp": True})
+            # With `clamp`, it also succeeds if the channel was forgotten meanwhile. One message is not worth its read.
+            clamp = None if "client_msg_no" in selection else True
+            request.body = request.retry_body = given(options | {"ranges": ranges, "clamp": clamp})
             if not if_match and (selection.get("keep") == 0 or selection.keys() == {"since"}):
                 # Only the node can find the end so that no conditional send survives.
                 request.body, write = given(selection | options), Write()

@@ -171,8 +171,8 @@ export async function deleteIn(
   if (dryRun) return plan;
   if (plan.ranges.length === 0) return { ...plan, dry_run: false };
 
-  // With `clamp`, it also succeeds if the channel was forgotten meanwhile.
-  const planned = callWith({ ranges: plan.ranges, clamp: true });
+  // With `clamp`, it also succeeds if the channel was forgotten meanwhile. One message is not worth its read.
+  const planned = callWith({ ranges: plan.ranges, clamp: !("client_msg_no" in selection) });
   // Only the node can find the end so that no conditional send survives.
   const isOpen = !options.ifMatch && (selection.keep === 0 || ("since" in selection && !("before" in selection)));
   try {
