@@ -56,6 +56,10 @@ bench-routes: all ## measure the CPU time of each route for applications, and of
 bench-search: all $(BUILD)/bin/peer-bench ## compare the CPU time of searches with PostgreSQL's ILIKE and pg_trgm (ARGS=--scripts=ASCII)
 	$(Q)$(RUN_SUITE).bench.search $(ARGS)
 
+.PHONY: bench-own-ids
+bench-own-ids: all $(BUILD)/tools/preload.so ## compare the CPU time of reads, edits and deletes by client_msg_no with those by seq (ARGS=--rounds=3)
+	$(Q)scripts/client-python -m tests.bench.own_ids $(ARGS)
+
 bench-growth: all ## measure how the costs grow with nodes, messages and slots (ARGS=--only=messages)
 	$(Q)$(RUN_SUITE).bench.growth $(ARGS)
 
@@ -94,6 +98,7 @@ bench-check: ## run each benchmark with the smallest sizes, and fail if one is b
 	    "once: bench-answers ARGS='--seconds 0.5 --only beside'" \
 	    "once: bench-routes ARGS='--messages 20000 --seconds 0.1'" \
 	    "once: bench-search ARGS='--scale 0.05 --rounds 1 --scripts Chinese$(if $(BRIEF_CHAT), --only-lethe)'" \
+	    "once: bench-own-ids ARGS='--messages 2000 --calls 5 --rounds 1'" \
 	    "once: bench-compare ARGS='--seconds 1 --rounds 1'" \
 	    "once: bench-chat ARGS='--millions 0.02 --rounds 1$(BRIEF_CHAT)'" \
 	    "once: bench-erasures ARGS='--gb 0.06 --count 1'" \
