@@ -188,7 +188,9 @@ def with_trigrams(postgresql: Postgresql, corpus: Corpus, rounds: int) -> list[o
     """Each insert is a transaction of its own, as a send is."""
     insert = (
         f"DO $$ DECLARE one record; BEGIN FOR one IN SELECT * FROM {corpus.name} LIMIT {INSERTS} LOOP "
-        f"INSERT INTO {corpus.name} VALUES (one.at, one.owner, one.room, one.payload); COMMIT; END LOOP; END $$"
+        f"INSERT INTO {corpus.name} VALUES (one.at, one.owner, one.room, one.payload); COMMIT; END LOOP; "
+        "PERFORM gin_clean_pending_list(oid) FROM pg_class "  # what the index has put off
+        f"WHERE relname = 'trigrams_{corpus.name}'; END $$"
     )
     plain_us = 1000 * sql_ms(postgresql, insert, 1) / INSERTS
     postgresql.sql(

@@ -5,6 +5,7 @@
  * The request first asks each slot for the places of its channels. Then it lets one slot after the other search, always
  * the one with the *frontier*: the first place of all. Everything before the frontier has been searched, so the hits
  * there are final, and the frontier can be the cursor. */
+#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -105,6 +106,7 @@ static bool must_pause(struct request *req, request_handler *next)
         struct why why;
         reply_problem(req, why_set(&why, ERR_STOPPING, "the server is stopping"), &why);
     } else if (!request_lacks_memory(req)) {
+        (void)sched_yield(); /* a send passes several threads, and each would wait for the end of a time slice */
         if (!request_should_yield(req))
             return false;
         request_yield(req, next);
