@@ -43,13 +43,25 @@ static bool wait_for_any(struct pollfd *watched, nfds_t count, int timeout_ms)
     return ready > 0;
 }
 
+/* A terminal or /dev/null says nothing about the test. A pipe is only watched: its data may be for others. */
+static struct pollfd end_of_input(void)
+{
+    struct stat input;
+    bool is_pipe = fstat(STDIN_FILENO, &input) == 0 && (S_ISFIFO(input.st_mode) || S_ISSOCK(input.st_mode));
+    return (struct pollfd){is_pipe ? STDIN_FILENO : -1, POLLRDHUP, 0};
+}
+
+/* A process has the session of its parent, unless it has begun its own. An orphan has been given to another parent,
+ * such as init, which may never end. */
+static bool is_orphan(pid_t parent_pid)
+{
+    return parent_pid != 0 && getsid(0) != getpid() && getsid(0) != getsid(parent_pid);
+}
+
 /* `node` and `parent` are descriptors of processes; `parent` is -1 if there is none. */
 static _Noreturn void run_janitor(int node, int parent)
 {
-    /* A terminal or /dev/null says nothing about the test. A pipe is only watched: its data may be for others. */
-    struct stat input;
-    bool is_pipe = fstat(STDIN_FILENO, &input) == 0 && (S_ISFIFO(input.st_mode) || S_ISSOCK(input.st_mode));
-    struct pollfd watched[] = {{node, POLLIN, 0}, {parent, POLLIN, 0}, {is_pipe ? STDIN_FILENO : -1, POLLRDHUP, 0}};
+    struct pollfd watched[] = {{node, POLLIN, 0}, {parent, POLLIN, 0}, end_of_input()};
     (void)setsid(); /* cannot fail in a new process */
     close(STDOUT_FILENO);
 
@@ -64,7 +76,17 @@ static _Noreturn void run_janitor(int node, int parent)
 
 static enum err start_janitor(struct why *why)
 {
+    struct pollfd input = end_of_input();
+    if (wait_for_any(&input, 1, /* timeout_ms */ 0))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "the node ends with its standard input, which has ended already: give it an open pipe, or "
+                       "/dev/null");
+
     pid_t parent_pid = getppid(); /* 0 in a container */
+    if (is_orphan(parent_pid))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "the node ends with the process that started it, which has ended already");
+
     int parent = parent_pid == 0 ? -1 : pidfd_open(parent_pid, 0);
     if (parent_pid != 0 && parent < 0)
         return system_error(why, "watch the parent process");

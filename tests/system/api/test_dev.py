@@ -56,6 +56,24 @@ def test_dev_leaves_nothing_after_a_kill():
         os.killpg(process.pid, signal.SIGKILL)
 
 
+def test_dev_refuses_to_start_for_a_test_that_has_ended():
+    orphan = '(while kill -0 $$ 2>/dev/null; do sleep 0.05; done; exec "$0" dev) &'
+    closed_input = '{ cat; exec "$0" dev; } < <(:)'
+    for script, cause in (orphan, "the process that started it"), (closed_input, "its standard input"):
+        with tempfile.TemporaryDirectory() as folder:
+            pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+            words, environment = ["bash", "-c", script, LETHED], {**os.environ, "TMPDIR": folder}
+            with subprocess.Popen(words, env=environment, start_new_session=True, text=True, **pipes) as shell:
+                try:
+                    shell.wait(PATIENCE)
+                    equal(shell.stdout.readline(), "")
+                    check(cause in shell.stderr.read(), cause)
+                    equal(os.listdir(folder), [])
+                finally:
+                    with contextlib.suppress(ProcessLookupError):
+                        os.killpg(shell.pid, signal.SIGKILL)
+
+
 def test_dev_ignores_the_settings_of_a_real_node():
     with tempfile.TemporaryDirectory() as real:
         settings = {"LETHE_NODE_DATA_DIR": real, "LETHE_CONFIG": real + "/none.yaml", "LETHE_CLUSTER_MEMBERS": "x"}
