@@ -221,7 +221,7 @@ static enum err search_chunk(struct searcher *searcher, uint32_t place_index, st
     do {
         chunk = (struct searched_chunk){.seqs = {place->seq - count + 1, place->seq}};
         err = read_chunk(searcher, &chunk, why);
-        count = MAX(chunk.count / 2, 1);
+        count = 1; /* any larger guess could fail again and again, and a query cannot pause */
         searcher->scanned_bytes += chunk.bytes;
     } while (err == OK && chunk.is_too_large);
     if (err == ERR_CORRUPT && !view->has_bounds && view_load_bounds(view, /* why */ NULL) == OK &&
