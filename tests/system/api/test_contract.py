@@ -45,6 +45,7 @@ def test_examples_are_accepted(daemon):
     """The example of each request body is accepted."""
     contract, client = contract_of(daemon), Client(daemon)
     client.fill((7, "example"), 300)
+    client.send((7, "example"), "old", client_msg_no="own")
     client.send((7, "open example"), "", state="open")
     for name, operations in contract.document["paths"].items():
         for method, operation in operations.items():
@@ -54,6 +55,7 @@ def test_examples_are_accepted(daemon):
                 continue
             channel_id = "open%20example" if name.endswith((":append", ":close")) else "example"
             target = concrete(name, channel_type=7, channel_id=channel_id, slot=7)
+            target += "?client_msg_no=own" if name.endswith(":edit") else ""
             reply = client.ask(method.upper(), target, example)
             check(reply.status in (200, 201, 202), reply)
 
