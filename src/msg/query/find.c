@@ -283,7 +283,11 @@ static enum err pick_by_scan(struct picker *picker, const struct msg_query *quer
     struct msg_page page = {0};
     struct arena page_arena;
     arena_init(&page_arena);
+    /* Most searches end among the newest messages. One for an id that does not exist reads all the others. */
+    store_spare_cache(query->number != 0 && view->last_seq > MSG_SCAN_MAX &&
+                      query->number < view->last_seq - MSG_SCAN_MAX);
     enum err err = view_get_page(view, &page_query, &page_arena, &page, why);
+    store_spare_cache(false);
 
     /* Keep the matches. */
     for (uint32_t i = 0; i < page.messages_count && picker->next_seq == 0; i++) {

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Reads, edits and deletes of a message by its client_msg_no."""
 import random
+import re
 import urllib.parse
 
-from tests.lib import check, equal
+from tests.lib import Daemon, check, equal
 
 from .lib import Client, lethectl, path_of, seconds_ago
 
@@ -34,7 +35,7 @@ def test_an_id_does_what_its_seq_does(daemon):
 
     equal([edit(client, room, **name)["duplicate"] for _ in range(2)], [False, True])
     equal(delete(client, room, **name, dry_run=True)["deleted_count"], 1)
-    equal(find(client, room, **name, from_uid="ann", consistency="local")["payload"], "new")
+    equal(find(client, room, **name, from_uid="ann")["payload"], "new")
     done = delete(client, room, **name, erase=True)
     equal(done["ranges"], [{"start_seq": 1, "end_seq": 1}])
 
@@ -46,6 +47,12 @@ def test_an_id_does_what_its_seq_does(daemon):
         equal(request(client, room, 404, **name)["code"], "seq_not_found")
         request(client, (2, "own-ids-none"), 404, **name, from_uid="ann")
     equal(len(client.page(room)["messages"]), 3)
+
+
+def test_a_local_read_by_id(daemon):
+    client, room, name = Client(daemon), (2, "own-ids-local"), {"client_msg_no": "a"}
+    client.send(room, "old", **name)
+    equal(find(client, room, **name, consistency="local")["payload"], "old")
 
 
 def test_ids_are_found_as_in_a_model(daemon):
@@ -125,3 +132,19 @@ def test_lethectl_by_id(daemon):
         )
         check(code == 0 and "new (edited)" in out and "deleted 1 message" in out, out, err)
     equal(client.page(room)["messages"], [])
+
+
+def test_a_long_search_spares_the_block_cache(_daemon: Daemon) -> None:
+    room, draw = (2, "own-ids-cache"), random.Random(145)
+    with Daemon() as daemon:
+        client = Client(daemon, record=False)
+        for _ in range(20):
+            batch = [{"payload": draw.randbytes(250).hex()} for _ in range(1000)]
+            reply = client.post(path_of(room) + "/messages:batch", {"messages": batch}, expect=200)
+            equal(reply.json["failed_count"], 0)
+        daemon.restart()  # moves the messages into files
+        client = Client(daemon, record=False)
+        find(client, room, 404, client_msg_no="none")
+        metrics = client.get("/metrics", expect=200).body.decode()
+        [cached] = re.findall(r"(?m)^lethe_rocksdb_block_cache_bytes (\d+)", metrics)
+        check(1_000_000 < int(cached) < 5_000_000, f"of 10 MB, the cache has {cached} bytes")

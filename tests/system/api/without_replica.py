@@ -26,6 +26,7 @@ LEFT_OUT = {
     *("test_a_refused_erase_writes_no_name", "test_a_compaction_is_no_erasure", "test_metrics_of_unpurged_deletes"),
     *("test_head_of_a_backup_with_a_long_target", "test_a_backup_ends_when_its_token_may_not_read"),
     *("test_deletes.test_erase", "test_damaged_job", "test_read.test_consistency"),
+    *("test_a_local_read_by_id", "test_a_long_search_spares_the_block_cache"),
     *("test_a_delete_that_finds_nothing_writes_nothing", "test_an_export_carries_every_stored_field"),
     *("test_damage_is_logged_without_a_name", "test_exports_are_audited"),
     "test_the_command_waits_for_a_backup_and_says_when_the_last_one_goes",
