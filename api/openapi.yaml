@@ -597,8 +597,8 @@ paths:
       summary: Reads one message by the application's own id.
       description: >-
         If several messages match, it is the newest. If none does, the reply is 404 `seq_not_found`, also for one that
-        was deleted; it is 410 `seq_deleted` if you give `from_uid` and the message was sent within `dedup.window`. A
-        search that reaches `max_scanned` gets 413.
+        was deleted; it is 410 `seq_deleted` if you give `from_uid` but no `sent_before`, and the message was sent within
+        `dedup.window`. A search that reaches `max_scanned` gets 413.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -1256,9 +1256,10 @@ paths:
               $ref: '#/components/schemas/SearchRequest'
             example:
               words:
-              - hello
+              - hi
               channel_type: 2
               channel_prefix: room-
+              limit: 1
       responses:
         '200':
           description: The next hits.
