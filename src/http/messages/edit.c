@@ -250,9 +250,9 @@ void edit_by_id_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct own_id id;
-    enum err err = own_id_read_query(req, &id, &why);
+    enum err err = read_request(req, &why);
     if (err == OK)
-        err = read_request(req, &why);
+        err = own_id_read_query(req, &id, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else

@@ -309,7 +309,7 @@ CASES = [
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"reason":1}', None, 400, "bad_parameter", "reason"),
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"operator":"' + "x" * 257 + '"}', None, 400, "bad_parameter", "256"),
     # Requests that would do more than was asked, if the server ignored what it does not know.
-    ("POST", DELETES, '{"before":"-0s","from_uid":"alice"}', None, 400, "bad_parameter", "unknown member 'from_uid'"),
+    ("POST", DELETES, '{"before":"-0s","from_uid":"alice"}', None, 400, "bad_parameter", "'from_uid' is only allowed"),
     ("POST", MESSAGES, '{"payload":"","expected_last_seq":false}', None, 400, "bad_parameter", "'expected_last_seq'"),
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"dry_run":null}', None, 400, "bad_parameter", "'dry_run'"),
     (
