@@ -13,12 +13,12 @@ import sys
 from collections.abc import Callable, Iterable
 
 import accounts
+import answers
 import conversations
 import events
 from conversations import Conversation, Refused
 from web import QuietHandler, Reply, Request, Server, json_reply, stream_reply
 
-import answers
 from lethe import Conflict, Held, Invalid, LetheError, NotFound
 
 PAGE_FILES = {path.name: path for path in pathlib.Path(__file__).with_name("page").iterdir()}

@@ -8,7 +8,7 @@
 struct search_input {
     struct msg_places_query scope;  /* of all slots; its channels are sorted by slot, and none is there twice */
     struct msg_search_query wanted; /* without what depends on the progress of the search */
-    uint64_t max_scanned;            /* in messages */
+    uint64_t max_scanned;           /* in messages */
     uint64_t cursor_scope;
     enum node_consistency consistency;
 };
