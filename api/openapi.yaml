@@ -7312,7 +7312,8 @@ components:
           - head
           description: >-
             message: `data` is a Message. edit: `data` is an earlier Message as it is now; replace it if you have it.
-            append: `data` is a TailAppend. delete: `data` is a TailDelete. head: the state of the channel, sent at the start and every 15 seconds.
+            append: `data` is a TailAppend. delete: `data` is a TailDelete. head: the state of the channel, sent at
+            the start and every 15 seconds.
         id:
           type: string
           description: The position after this event, for `Last-Event-ID`, a page or a sync on any node.
@@ -7320,9 +7321,9 @@ components:
         data:
           oneOf:
           - $ref: '#/components/schemas/Message'
-          - $ref: '#/components/schemas/TailAppend'
           - $ref: '#/components/schemas/TailDelete'
           - $ref: '#/components/schemas/TailState'
+          - $ref: '#/components/schemas/TailAppend'
     TailAppend:
       type: object
       description: New text of an open message. It continues what this stream has sent of that message.
