@@ -56,7 +56,12 @@ class Site:
         for node in cluster.nodes:
             node.wait_ready()
         cluster.settle()
-        return cluster.nodes[0]
+        node = cluster.nodes[0]
+        if pause:  # confirms the time; otherwise expired messages would only be hidden
+            wait_until(lambda: "clock_jumped" in [one["kind"] for one in node.alarms()], PATIENCE, "the alarm")
+            node.insist("POST", "/v1/alarms/1-clock_jumped:clear", {}, expect=200)
+            cluster.settle()
+        return node
 
 
 class Story:
@@ -167,11 +172,24 @@ class Story:
         self.fill(f"{tag}-spam", old | sender, {"payload": "gone"} | sender)
         self.paths += ["/v1/jobs/" + self.job("/v1/messages:delete", sender | {"since": 1601000000000})["id"]]
 
+    def stream(self, tag):
+        """Open messages that end in each way."""
+        path = self.fill(f"{tag}-answers", "question")
+        begin = {"payload": "", "state": "open", "lease": "1h", "question_seq": self.first(path)}
+        ends = {"whole": {"offset": 5}, "cut": {"state": "stopped"}, "gone": {"offset": 4, "payload": "replaced"}}
+        for text, end in ends.items():
+            message = f"{path}/messages/{self.ask('POST', path + '/messages', begin)['message_seq']}"
+            self.ask("POST", message + ":append", {"offset": 0, "text": text})
+            self.ask("POST", message + ":close", end)
+        seq = self.ask("POST", path + "/messages", begin | {"payload": "gone", "lease": "1s"})["message_seq"]
+        wait_until(lambda: self.node.ask("GET", f"{path}/messages/{seq}").json.get("delete_id"), PATIENCE, "its delete")
+
     def expire(self):
         path = self.fill("short", "stays", {"payload": "gone", "ttl": "1s"}, {"payload": "gone", "ttl": "1s"})
         # its ttl stays in the index, and is dropped later
         self.ask("DELETE", f"{path}/messages/{self.first(path) + 1}")
-        wait_until(lambda: self.count(path) == 1, PATIENCE, "the ttl ends")
+        last = f"{path}/messages/{self.first(path) + 2}"
+        wait_until(lambda: self.node.ask("GET", last).json.get("delete_id"), PATIENCE, "the ttl ends")
 
     def lose_sender(self, name):
         """Deletes the only message of a user. The sweep then marks that user's row as idle."""
@@ -265,6 +283,7 @@ def first_life(site, story, out, sample):
     lethectl(story.node, "backup", "--file", os.path.join(out, "backup"))
     story.change("b")  # only the differential backup has this
     story.delete_recent("b")
+    story.stream("b")
     lethectl(story.node, "backup", "--base", os.path.join(out, "backup"), "--file", os.path.join(out, "differential"))
     story.node.stop()
 
@@ -351,8 +370,11 @@ def second_life(site, story, cluster, out, sample):
     story.store("f")
     story.change("f")
     story.delete_recent("f")
+    story.stream("f")
     story.expire()
     story.lose_sender("left")
+    for node in cluster.nodes:  # so that no record goes while the answers are recorded; the sweep reloads it
+        node.settings["delete_log"]["retention_days"] = 36500
     sweep(cluster)
     story.job("/v1/admin/checks", {})
     lethectl(one, "backup", "start-schedule", "7")

@@ -108,7 +108,8 @@ def answer(node, question):
     if method != "FEED":
         reply = node.insist(method, path, body)
         return {"status": reply.status, "body": stable(reply.json)}
-    events = Feed(node, path).events
+    # After a cursor, a node that has seen an open message end says so, and one that scans sends only the result.
+    events = [one for one in Feed(node, path).events if not (path and one.get("channel_id", "").endswith("-answers"))]
     return {
         "status": 200,
         "events": sorted(events, key=lambda one: (one["slot"], one.get("channel_id", ""), one["event"])),
