@@ -41,6 +41,7 @@ def use_messages(ctl, name):
         f"edit {room} 2 three",
         "channel list",
         f"get {room}",
+        f"search --channel-prefix {name} three",
         f"tail {room}",
         "changes",
         f"export {room} --file {name}.lines",
