@@ -219,6 +219,20 @@ class Tenancy(TemporaryCluster):
         reply = self.node(1).ask("POST", "/v1/messages:delete", selector, {"Authorization": "Bearer " + caller.token})
         return reply.json.get("id", "none")
 
+    def aim_at_new_message(self, request, name):
+        """Sends a message with this id, and gives the request what it needs to succeed on it."""
+        channel, is_open = self.channels(self.generation)[0], "message_seq" in request.values["path"]
+        message = {"payload": "", "client_msg_no": name} | ({"state": "open"} if is_open else {})
+        sent = self.ask(self.operator, "POST", path_of((TYPE, channel)) + "/messages", message, None).json
+        request.values["path"] |= {"channel_type": TYPE, "channel_id": channel}
+        if is_open:
+            request.values["path"]["message_seq"] = sent.get("message_seq", 1)
+            request.body = {"offset": 0, "text": "more"}
+        else:
+            request.values["query"] = {"client_msg_no": name}
+            if request.media is not None:
+                request.media, request.body = "application/json", {"payload": "new", "expected_version": 1}
+
     def upgrade(self):
         """Restarts all nodes with the next version, and with an old alarm. Then there is something to finalize and to
         clear. Also starts a node that can be added."""

@@ -35,6 +35,7 @@ TRIES = 600  # additional valid requests for an operation that has not succeeded
 # An exchange that may never end gets this time. Then it stays open beside the next ones, and is judged later.
 BRIEF_SECONDS, OPEN_MAX, STREAM_MAX_BYTES = 0.005, 200, 256 * 1024
 MAY_WAIT = {"wait", "wait_for", "min_index", "position", "Last-Event-ID", "compactAllLogs"}  # parameters and operations
+NEEDS_MESSAGE = {"appendMessage", "closeMessage", "findMessage", "editMessageById"}  # which chance seldom supplies
 CHANGES_NODES = re.compile(r"(POST|DELETE) /v1/(admin/nodes|admin/placement|admin/upgrade|alarms)")  # only in part 3
 # What libmicrohttpd answers by itself, with an HTML page: malformed HTTP, and a head that does not fit into its memory.
 LIBRARY_STATUSES, HEAD_MAX_BYTES = {400, 413, 414, 431, 501, 505}, 22 * 1024
@@ -181,6 +182,8 @@ class Round:
         # most jobs end within milliseconds
         if operation.name == "cancelJob" and caller is not NOBODY and rng.randrange(2):
             request.values["path"]["job_id"] = self.cluster.start_job(caller)
+        if operation.name in NEEDS_MESSAGE and not caller.aims_outside and rng.randrange(3) == 0:
+            self.cluster.aim_at_new_message(request, f"new-{self.sent}")
         is_mutated = may_mutate and rng.randrange(5) < 3
         # Damage to an address could make the nodes connect to another machine.
         may_damage = caller is not self.cluster.operator or not changes_nodes(operation)
