@@ -332,6 +332,14 @@ static bool is_marked(const struct witness *witness, struct marks_reader *marks,
     return is_selected && marks_cover(marks, &written, &erased, NULL) == OK && erased != MSG_NOT_ERASED;
 }
 
+static bool page_has(const struct msg_page *page, uint64_t seq)
+{
+    for (uint32_t i = 0; i < page->messages_count; i++)
+        if (page->messages[i].seq == seq)
+            return true;
+    return false;
+}
+
 /* Returns how many messages of the channel are missing although no erasure covers them. */
 static uint64_t check_older_channel(struct world *world, struct msg *msg, struct marks_reader *marks, struct span span,
                                     const struct witness_channel *want)
@@ -351,6 +359,7 @@ static uint64_t check_older_channel(struct world *world, struct msg *msg, struct
         bool was_there =
             message->append_index <= span.older && (message->delete_index == 0 || message->delete_index > span.older);
         bool erased = is_erased(&witness->slots[span.slot], span, want->name, message);
+        erased |= text.state == MESSAGE_OPEN && message->question_seq != 0 && !page_has(&page, message->question_seq);
         bool is_deleted = message->delete_index != 0 && message->delete_index <= span.newest;
         bool is_gone = is_deleted || witness_text(message, span.newest).version > text.version;
 
