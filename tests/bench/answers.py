@@ -65,7 +65,7 @@ async def play(servers, count, pieces, size, seconds, has_sender):
     answers = asyncio.gather(*(answer(f"2/{prefix}-{number}") for number in range(count)))
     while has_sender and not answers.done():
         began = time.monotonic()
-        await client.send(f"2/other-{len(sends) % 64}", "hello")
+        await client.send(f"2/other-{len(sends) % 64}", "hello", from_uid="bob")
         sends.append(time.monotonic() - began)
         await asyncio.sleep(0.02)
     await answers
