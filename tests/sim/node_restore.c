@@ -306,6 +306,9 @@ static bool is_erased(const struct witness_slot *slot, struct span span, struct 
     for (const struct witness_text *edit = message->edits; edit != message->edits + message->edits_count; edit++)
         ret |= edit->erases && edit->index > span.older && edit->index <= span.newest;
 
+    if (span.newest < span.older) /* a node that lags has made the later backup; a job that runs goes on by itself */
+        return ret;
+
     /* A hold can keep a message from a job that has ended. */
     bool is_deleted = message->delete_index != 0 && message->delete_index <= span.newest;
     for (size_t i = 0; i < slot->jobs_count; i++) {

@@ -313,6 +313,7 @@ enum {
     CPU_US_PER_BYTE = 2,
     QUOTA_US_PER_MS = 200,
     QUOTA_SAVED_US = 40000, /* a machine saves no more of the quota that it has not used */
+    STILL_MAX_MS = 600,     /* a real quota spreads a burst of work, such as an install, over many periods */
     HOT_DISK_MS = 30,       /* for each part of a batch. That is what a limit of IOPS allows */
 };
 
@@ -325,6 +326,7 @@ struct load {
     uint64_t mbit, lag_ms;                  /* of the network */
     const struct op *sends[CLIENTS];        /* the last one of each client */
     uint64_t quota_us[WORLD_NODES_MAX + 1]; /* a machine stands still while it has used more CPU time than this */
+    uint64_t still_ms[WORLD_NODES_MAX + 1];
 };
 
 /* Each client sends its next message when the last one has been answered. */
@@ -362,7 +364,8 @@ static void limit_machines(struct world *world, struct load *load)
         } else if (load->resource == CPU) {
             machine->cpu_us_per_byte = CPU_US_PER_BYTE;
             load->quota_us[id] = MIN(load->quota_us[id] + STEP_MS * QUOTA_US_PER_MS, machine->cpu_us + QUOTA_SAVED_US);
-            machine->is_paused = machine->cpu_us > load->quota_us[id];
+            machine->is_paused = machine->cpu_us > load->quota_us[id] && load->still_ms[id] < STILL_MAX_MS;
+            load->still_ms[id] = machine->is_paused ? load->still_ms[id] + STEP_MS : 0;
         } else if (load->sends[0] != NULL) {
             slot_id slot = load->sends[0]->slot;
             node_id leader = world_leader(world, slot);
