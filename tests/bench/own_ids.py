@@ -134,12 +134,13 @@ def main() -> None:
         rows = compare(nodes, client, "new", new, options.calls) + compare(nodes, client, "old", old, options.calls)
         print_table(["among the newest 1,000", "by seq, CPU µs", *(f"{way}, times" for way in WAYS[1:])], rows)
 
-        def oldest_ms(action: str, first_seq: int) -> str:
-            calls = (call_of(client, action, WAYS[2], "2/long", first_seq + at) for at in range(options.rounds))
+        def again_ms(action: str) -> str:
+            calls = (call_of(client, action, WAYS[2], "2/long", 1 + at) for at in range(options.rounds))
             return f"{statistics.median(cost_us(nodes, [call]) for call in calls) / 1000:.0f}"
 
-        row = [f"{options.messages:,} messages", *(oldest_ms(action, 1) for action in ("message", "edit", "delete"))]
-        print_table(["the oldest by id, CPU ms", "message", "edit", "delete"], [row])
+        first_ms = cost_us(nodes, [call_of(client, "message", WAYS[2], "2/long", 1)]) / 1000
+        row = [f"{options.messages:,} messages", f"{first_ms:.0f}", *map(again_ms, ("message", "edit", "delete"))]
+        print_table(["the oldest by id, CPU ms", "first message", "later ones", "edit", "delete"], [row])
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* No index maps ids to seqs. The dedup row of a recent message does, if the sender is known. Otherwise the channel is
- * scanned from its newest message, in windows that grow, because most requests are about recent messages. */
+/* No stored index maps ids to seqs. The dedup row of a recent message does, if the sender is known. Otherwise the channel
+ * is scanned from its newest message, because most requests are about recent ones. */
 #include "http/messages/own_id.h"
 
 #include <inttypes.h>
@@ -11,9 +11,8 @@
 
 enum {
     SCAN_MAX_MESSAGES = 1000000,
-    FIRST_WINDOW = 20, /* the cache of newest messages usually has these */
-    WINDOW_MIN = 100,
-    WINDOW_MAX = 2000
+    STEP_MESSAGES = 2000,
+    FIRST_STEP_BYTES = 32 * 1024 /* it runs on the event loop, and usually finds the hashes of the ids in the cache */
 };
 
 /* ---- input ----------------------------------------------------------------------------------- */
@@ -77,15 +76,18 @@ struct finder {
     enum step step;
     uint64_t next_seq; /* where the scan goes on; 0: at the newest message */
     uint64_t scanned;
-    struct msg_query query; /* of the current step */
+    /* Of the current step. The first step of the scan goes with STEP_DEDUP, so that both can run on the event loop. */
+    struct msg_query queries[2];
     own_id_handler *next;
     void *callers_state;
 };
 
-static void set_query(const struct request *req, struct finder *finder)
+static void set_queries(struct request *req, struct finder *finder)
 {
-    struct msg_query *query = &finder->query;
+    struct msg_query *query = finder->queries;
     *query = (struct msg_query){.channel = req->channel, .slot = req->slot};
+    req->queries = query;
+    req->queries_count = req->call.read.queries_count = finder->step == STEP_DEDUP ? 2 : 1;
     if (finder->step == STEP_TIME) {
         query->kind = MSG_QUERY_PAGE;
         query->page = (struct msg_page_query){
@@ -97,13 +99,13 @@ static void set_query(const struct request *req, struct finder *finder)
     query->names = &finder->id.client_msg_no;
     query->names_count = 1;
     if (finder->step == STEP_DEDUP) {
-        query->from_uid = finder->id.from_uid;
-        return;
+        query[1] = query[0];
+        query++->from_uid = finder->id.from_uid;
     }
 
-    uint64_t window = finder->scanned == 0 ? FIRST_WINDOW : MIN(MAX(finder->scanned / 4, WINDOW_MIN), WINDOW_MAX);
     query->number = finder->next_seq;
-    query->page.limit = (uint32_t)MIN(window, finder->id.max_scanned - finder->scanned);
+    query->page.limit = (uint32_t)MIN(STEP_MESSAGES, finder->id.max_scanned - finder->scanned);
+    query->page.max_bytes = req->is_long ? 0 : FIRST_STEP_BYTES;
     finder->scanned += query->page.limit;
 }
 
@@ -130,11 +132,11 @@ static void go_on_with_seq(struct request *req, uint64_t seq, const struct msg_m
 }
 
 /* Reads the answer to the current step. Returns true if the search has ended: it has then replied, or run `next`. */
-static bool ends_with_answer(struct request *req, struct finder *finder)
+static bool ends_with_answer(struct request *req, struct finder *finder, uint32_t query)
 {
     struct msg_answer answer;
     struct why why = {.err = OK};
-    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, query, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return true;
@@ -155,8 +157,12 @@ static bool ends_with_answer(struct request *req, struct finder *finder)
         return true;
     }
 
-    bool has_more = finder->step == STEP_DEDUP || page->more;
-    if (!has_more)
+    if (finder->step == STEP_DEDUP) {
+        finder->step = STEP_SCAN;
+        return ends_with_answer(req, finder, query + 1);
+    }
+
+    if (!page->more)
         why_set(&why, ERR_SEQ_NOT_FOUND, "no message matches 'client_msg_no': it was never sent, or is deleted");
     else if (finder->scanned >= finder->id.max_scanned)
         why_set(&why, ERR_TOO_LARGE,
@@ -168,7 +174,7 @@ static bool ends_with_answer(struct request *req, struct finder *finder)
         return true;
     }
 
-    finder->next_seq = finder->step == STEP_DEDUP ? 0 : page->next_seq;
+    finder->next_seq = page->next_seq;
     finder->step = STEP_SCAN;
     return false;
 }
@@ -180,15 +186,15 @@ static void run_steps(struct request *req)
         return;
 
     /* One READ serves all steps, unless another node has answered it. Only a long handler may wait for the disk. */
-    bool is_local = req->call.answer == NULL;
+    bool is_local = req->call.answer == NULL, may_wait = req->is_long;
     do {
-        if (ends_with_answer(req, finder))
+        if (ends_with_answer(req, finder, /* query */ 0))
             return;
         request_free_answers(req);
-        set_query(req, finder);
-    } while (is_local && req->is_long && !request_should_yield(req));
+        req->is_long = true;
+        set_queries(req, finder);
+    } while (is_local && may_wait && !request_should_yield(req));
 
-    req->is_long = true;
     if (is_local)
         request_yield(req, run_steps);
     else
@@ -209,8 +215,6 @@ void own_id_find(struct request *req, const struct own_id *id, const struct read
         finder->step = STEP_TIME;
 
     req->state = finder;
-    req->queries = &finder->query;
-    req->queries_count = 1;
-    set_query(req, finder);
+    set_queries(req, finder);
     read_options_start(req, &finder->options, run_steps);
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "msg/id_hashes.h"
 #include "msg/query/view.h"
 
 /* Reads the message row of seq. The view's bounds need not be loaded.
@@ -265,47 +266,135 @@ static int compare_names(const void *left, const void *right)
     return bytes_compare(*(const struct bytes *)left, *(const struct bytes *)right);
 }
 
-/* Adds the messages of any sender whose client_msg_no is in query->names. A dedup row cannot be looked up without
- * knowing the sender, so this reads the messages of the channel instead, the newest first. query->page.limit can
- * make the step shorter; it is only a hint, which is not sent to other nodes. */
+/* A search among the messages of all senders. A dedup row cannot be looked up without knowing the sender. */
+struct id_scan {
+    struct picker *picker;
+    struct bytes *names; /* sorted */
+    uint32_t names_count;
+    uint64_t wanted[(UINT16_MAX + 1) / 64]; /* a bit for the hash of each name */
+    uint64_t count, bytes, max_bytes; /* the messages that it has passed, and the size of those that it has read */
+};
+
+/* The key is secret, so that a client cannot choose ids that collide. */
+static uint16_t hash_of_id(const struct view *view, struct bytes id)
+{
+    return (uint16_t)(1 + hash64_of(id, view->msg->ids_key) % UINT16_MAX);
+}
+
+/* Makes the block know the seq `top`, and as many below it as the scan may still read. */
+static enum err read_hashes(struct id_scan *scan, uint64_t top, struct id_block *block, struct why *why)
+{
+    struct view *view = scan->picker->view;
+    bool is_above = block->known.end != 0 && top > block->known.end;
+    const struct msg_page_query query = {.from_seq =
+                                             is_above ? block->known.end + 1 : MAX(top - top % ID_BLOCK_SEQS, 1),
+                                         .to_seq = top,
+                                         .limit = ID_BLOCK_SEQS,
+                                         .descending = true,
+                                         .max_bytes = scan->max_bytes - scan->bytes};
+    struct msg_page page = {0};
+    struct arena arena;
+    arena_init(&arena);
+    /* Most searches end among the newest messages. One for an id that does not exist reads all the others. */
+    store_spare_cache(top + MSG_SCAN_MAX < view->last_seq);
+    enum err err = view_get_page(view, &query, &arena, &page, why);
+    store_spare_cache(false);
+
+    /* Join the page to what the block knows, if they touch. */
+    uint64_t start = page.more ? page.next_seq + 1 : query.from_seq;
+    if (is_above ? page.more : block->known.start != top + 1)
+        *block = (struct id_block){.key = block->key};
+    if (block->known.end == 0 || !is_above) {
+        block->known.start = start;
+        block->next_seq = start - 1;
+    }
+    block->known.end = MAX(block->known.end, top);
+    for (const struct msg_message *one = page.messages; one != page.messages + page.messages_count; one++) {
+        block->hashes[one->seq % ID_BLOCK_SEQS] = hash_of_id(view, one->body.client_msg_no);
+        scan->bytes += message_bytes(&(struct row_message){.body = one->body});
+    }
+    if (page.more)
+        scan->bytes = scan->max_bytes;
+    arena_done(&arena);
+
+    /* A deleted range can cover many blocks. */
+    if (err == OK && page.messages_count == 0 && !is_above && block->next_seq != 0) {
+        struct found_message found = {0};
+        err = rows_find_at_or_before(view_rows(view), block->next_seq, &view->scratch, &found);
+        err = err == OK || err == ERR_NOT_FOUND ? OK : view_fault(view, err, "a message", block->next_seq, why);
+        block->next_seq = found.seq;
+    }
+
+    /* A hidden message may be shown again. After a read that would have waited, any row may be missing. */
+    if (err == OK && page.hidden_count == 0 && !store_would_have_waited())
+        id_hashes_put(view->msg->id_hashes, block);
+    return err;
+}
+
+static enum err add_if_named(struct id_scan *scan, uint64_t seq, struct why *why)
+{
+    struct view *view = scan->picker->view;
+    struct row_message row;
+    enum err err = find_row(view, seq, &row, &(struct range){0}, why);
+    if (err == ERR_SEQ_DELETED || err == ERR_SEQ_NOT_FOUND) /* since its hash was cached */
+        return OK;
+    if (err != OK)
+        return err == ERR_NOT_FOUND ? view_fault(view, err, "a message", seq, why) : err;
+
+    const struct bytes *name = &row.body.client_msg_no;
+    scan->bytes += message_bytes(&row);
+    if (name->len > 0 && !view_hides(view, &row) &&
+        bsearch(name, scan->names, scan->names_count, sizeof(*scan->names), compare_names) != NULL)
+        add_message(scan->picker, seq, &row);
+    return OK;
+}
+
+/* Searches downwards from *top to the end of a block at most, and lowers *top to where the scan goes on; 0: nowhere. */
+static enum err scan_block(struct id_scan *scan, uint64_t *top, struct why *why)
+{
+    struct view *view = scan->picker->view;
+    struct id_block block;
+    id_hashes_get(view->msg->id_hashes,
+                  (struct id_block_key){view->heads_epoch, view->slot, view->row.number, *top / ID_BLOCK_SEQS}, &block);
+    enum err err = *top < block.known.start || *top > block.known.end ? read_hashes(scan, *top, &block, why) : OK;
+
+    scan->count++; /* so that blocks without messages count too */
+    for (uint64_t seq = *top; err == OK && seq >= block.known.start && scan->picker->next_seq == 0; seq--) {
+        uint16_t hash = block.hashes[seq % ID_BLOCK_SEQS];
+        scan->count += hash != 0;
+        if (scan->wanted[hash / 64] >> hash % 64 & 1)
+            err = add_if_named(scan, seq, why);
+    }
+    *top = block.next_seq;
+    return err;
+}
+
+/* Adds the messages whose client_msg_no is in query->names, from query->number down (0: from the newest).
+ *
+ * query->page has hints, which are not sent to other nodes. With a `limit`, the step ends at the first block with a
+ * match, or after about so many messages. `max_bytes` limits what it reads. */
 static enum err pick_by_scan(struct picker *picker, const struct msg_query *query, struct why *why)
 {
     struct view *view = picker->view;
-    struct bytes *sorted_names = arena_alloc(picker->arena, query->names_count * sizeof(*sorted_names));
-    memcpy(sorted_names, query->names, query->names_count * sizeof(*sorted_names));
-    qsort(sorted_names, query->names_count, sizeof(*sorted_names), compare_names); /* for bsearch */
-
-    /* Read one page of messages, down from query->number, where the previous answer has stopped (0: from the
-     * newest). The page has its own arena, because only the matches are kept. */
-    uint32_t limit = query->page.limit != 0 ? MIN(query->page.limit, MSG_SCAN_MAX) : MSG_SCAN_MAX;
-    const struct msg_page_query page_query = {
-        .to_seq = query->number, .limit = limit, .descending = true, .max_bytes = MSG_SCAN_MAX_BYTES};
-    struct msg_page page = {0};
-    struct arena page_arena;
-    arena_init(&page_arena);
-    /* Most searches end among the newest messages. One for an id that does not exist reads all the others. */
-    store_spare_cache(query->number != 0 && view->last_seq > MSG_SCAN_MAX &&
-                      query->number < view->last_seq - MSG_SCAN_MAX);
-    enum err err = view_get_page(view, &page_query, &page_arena, &page, why);
-    store_spare_cache(false);
-
-    /* Keep the matches. */
-    for (uint32_t i = 0; i < page.messages_count && picker->next_seq == 0; i++) {
-        const struct msg_message *message = &page.messages[i];
-        const struct bytes *name = &message->body.client_msg_no;
-        if (name->len == 0 ||
-            bsearch(name, sorted_names, query->names_count, sizeof(*sorted_names), compare_names) == NULL)
-            continue;
-
-        const struct row_message row = {
-            .message_id = message->message_id, .timestamp_ms = message->timestamp_ms, .body = message->body};
-        add_message(picker, message->seq, &row);
+    struct id_scan scan = {.picker = picker,
+                           .names = arena_alloc(picker->arena, query->names_count * sizeof(*scan.names)),
+                           .names_count = query->names_count,
+                           .max_bytes = query->page.max_bytes != 0 ? query->page.max_bytes : MSG_SCAN_MAX_BYTES};
+    for (uint32_t i = 0; i < query->names_count; i++) {
+        uint16_t hash = hash_of_id(view, scan.names[i] = query->names[i]);
+        scan.wanted[hash / 64] |= 1ull << hash % 64;
     }
-    arena_done(&page_arena);
+    qsort(scan.names, scan.names_count, sizeof(*scan.names), compare_names); /* for bsearch */
 
-    /* If the answer had room for all matches, the next query continues where the page has ended. */
-    if (picker->next_seq == 0)
-        picker->next_seq = page.next_seq;
+    bool wants_one = query->page.limit != 0;
+    uint64_t limit = wants_one ? MIN(query->page.limit, MSG_SCAN_MAX) : MSG_SCAN_MAX;
+    uint64_t top = query->number != 0 ? MIN(query->number, view->last_seq) : view->last_seq;
+    enum err err = view_load_cutoffs(view, why);
+    while (err == OK && view->first_seq != 0 && top >= view->first_seq && picker->next_seq == 0)
+        if (scan.count >= limit || scan.bytes >= scan.max_bytes || (wants_one && picker->messages_count > 0))
+            picker->next_seq = top;
+        else
+            err = scan_block(&scan, &top, why);
     reverse_messages(picker->messages, picker->messages_count); /* the answer ascends */
     return err;
 }

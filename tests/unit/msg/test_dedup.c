@@ -2,6 +2,7 @@
 /* Duplicates: retries, reused numbers, equal numbers in one batch, deletes, and expiry of
  * numbers. */
 #include "base/map.h"
+#include "base/rng.h"
 #include "rig.h"
 
 #include <stdio.h>
@@ -277,6 +278,62 @@ START_TEST(found_by_client_msg_no)
 }
 END_TEST
 
+/* Returns the seqs that a whole search for an id finds, as the sum of their squares. */
+static uint64_t find_in_steps(struct rig *rig, const char *number, struct msg_page_query hints)
+{
+    const struct bytes name = bytes_of_string(number);
+    struct msg_query query = {.channel = channel_of("room"), .names = &name, .names_count = 1, .page = hints};
+    struct msg_page page;
+    uint64_t sum = 0;
+    rig_flush(rig);
+    do {
+        ck_assert_ok(msg_find_client_msg_no(rig->msg, &query, &rig->arena, &page, why));
+        for (uint32_t i = 0; i < page.messages_count; i++)
+            sum += page.messages[i].seq * page.messages[i].seq;
+        ck_assert(query.number == 0 || page.next_seq < query.number);
+        query.number = page.next_seq;
+    } while (page.more);
+    return sum;
+}
+
+/* The searches fill the cache of hashes in pieces of all sizes, between sends and deletes. */
+START_TEST(cached_hashes_of_ids_never_change_a_result)
+{
+    enum { SEQS = 3000, IDS = 40 };
+    static uint8_t ids[SEQS + 1]; /* 0: deleted */
+    struct rig rig = {0};
+    struct rng rng = rng_of(145);
+    char number[16], sender[16];
+    rig_open_memory(&rig);
+    for (uint64_t last = 1; last <= SEQS; last++) {
+        ids[last] = (uint8_t)(1 + rng_below(&rng, IDS));
+        snprintf(number, sizeof(number), "n%u", ids[last]);
+        snprintf(sender, sizeof(sender), "u%u", (unsigned)last);
+        rig_append(&rig, "room", message_from("some text", sender, number));
+
+        if (rng_below(&rng, 40) == 0) {
+            uint64_t start = 1 + rng_below(&rng, last), span = rng_below(&rng, rng_below(&rng, 12) == 0 ? 700 : 5);
+            uint64_t end = MIN(start + span, last);
+            rig_delete(&rig, "room", start, end);
+            memset(&ids[start], 0, end - start + 1);
+        }
+        if (rng_below(&rng, 15) != 0)
+            continue;
+
+        uint64_t id = 1 + rng_below(&rng, IDS), wanted = 0;
+        for (uint64_t seq = 1; seq <= last; seq++)
+            wanted += ids[seq] == id ? seq * seq : 0;
+        snprintf(number, sizeof(number), "n%u", (unsigned)id);
+        struct msg_page_query hints = {.limit = (uint32_t)rng_below(&rng, 3) * 300};
+        hints.max_bytes = rng_below(&rng, 3) * 400;
+        ck_assert_uint_eq(find_in_steps(&rig, number, hints), wanted);
+        if (rng_below(&rng, 10) == 0)
+            rig_reopen(&rig);
+    }
+    rig_close(&rig);
+}
+END_TEST
+
 /* ---- the ids in memory ------------------------------------------------------------------------ */
 
 enum number_is { NEW, KNOWN };
@@ -496,8 +553,8 @@ Suite *suite_dedup(void)
         "dedup", 20, a_retry_gives_the_first_result, a_number_belongs_to_one_sender_in_one_channel,
         a_retry_does_not_write_the_open_batch, twins_in_one_batch, a_retry_never_revives_a_deleted_message,
         generations_expire_as_a_whole, the_newest_generation_continues_if_there_are_too_many, found_by_client_msg_no,
-        retries_are_found_with_and_without_ids_in_memory, generations_share_too_little_memory,
-        a_table_of_ids_grows_only_when_it_is_three_quarters_full,
+        cached_hashes_of_ids_never_change_a_result, retries_are_found_with_and_without_ids_in_memory,
+        generations_share_too_little_memory, a_table_of_ids_grows_only_when_it_is_three_quarters_full,
         an_append_does_not_search_again_for_what_its_look_ahead_found_absent, a_leader_knows_each_blocked_user,
         a_withheld_message_keeps_only_what_decides_its_result, a_dedup_row_says_nothing_about_the_text);
 }
