@@ -715,6 +715,136 @@ paths:
                 $ref: '#/components/schemas/EditResult'
         default:
           $ref: '#/components/responses/Error'
+  /v1/channels/{channel_type}/{channel_id}/messages:answer:
+    post:
+      operationId: beginAnswer
+      x-errors: [seq_not_found, seq_deleted, message_open, client_msg_no_reused, user_blocked, erased, conflict,
+        timestamp_too_early, timestamp_in_future]
+      x-example:
+        channel_id: ann-1
+      tags:
+      - messages
+      summary: Begins the answer to a question as an open message, unless it has one.
+      description: >-
+        An answer that has ended is returned as a `duplicate`. One that another writer has begun gets 409 `message_open`.
+        The token needs the roles `read` and `write`.
+      parameters:
+      - $ref: '#/components/parameters/channel_type'
+      - $ref: '#/components/parameters/channel_id'
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/AnswerRequest'
+            example:
+              payload: ''
+              state: open
+              question_seq: 1
+              from_uid: bot
+      responses:
+        '200':
+          description: The answer has ended, or was deleted and has a name of your own.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
+            Lethe-Applied-Index:
+              $ref: '#/components/headers/AppliedIndex'
+            Location:
+              $ref: '#/components/headers/Location'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SendResult'
+        '201':
+          description: The answer is open. `Location` has its path.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
+            Lethe-Applied-Index:
+              $ref: '#/components/headers/AppliedIndex'
+            Location:
+              $ref: '#/components/headers/Location'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SendResult'
+        default:
+          $ref: '#/components/responses/Error'
+    get:
+      operationId: findAnswer
+      x-example:
+        channel_id: ann-1
+        query: question_seq=1&from_uid=bot
+      tags:
+      - messages
+      summary: Finds the answer to a question.
+      parameters:
+      - $ref: '#/components/parameters/channel_type'
+      - $ref: '#/components/parameters/channel_id'
+      - name: question_seq
+        in: query
+        required: true
+        description: The seq of the question.
+        schema:
+          type: integer
+          format: int64
+          minimum: 1
+      - name: from_uid
+        in: query
+        required: true
+        description: Who answers.
+        schema:
+          type: string
+          minLength: 1
+          maxLength: 255
+      - name: client_msg_no
+        in: query
+        description: The name of the answer, if its writer has chosen one.
+        schema:
+          type: string
+          minLength: 1
+          maxLength: 128
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: What the channel has of the answer.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+            Lethe-Leader:
+              $ref: '#/components/headers/Leader'
+            Lethe-Slot-Count:
+              $ref: '#/components/headers/SlotCount'
+            Lethe-Cluster:
+              $ref: '#/components/headers/Cluster'
+            Lethe-Applied-Index:
+              $ref: '#/components/headers/AppliedIndex'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/FoundAnswer'
+        default:
+          $ref: '#/components/responses/Error'
   /v1/channels/{channel_type}/{channel_id}/messages/{message_seq}:append:
     post:
       operationId: appendMessage
@@ -4114,6 +4244,65 @@ components:
       - complete
       - stopped
       - abandoned
+    AnswerRequest:
+      type: object
+      properties:
+        payload:
+          description: Must be `""`, because an answer begins without text.
+        payload_encoding:
+          $ref: '#/components/schemas/Encoding'
+        state:
+          type: string
+          enum:
+          - open
+          description: As in a send.
+        question_seq:
+          type: integer
+          format: int64
+          minimum: 1
+          description: The seq of the question.
+        from_uid:
+          type: string
+          minLength: 1
+          maxLength: 255
+        client_msg_no:
+          type: string
+          minLength: 1
+          maxLength: 128
+          description: >-
+            Names the answer. By default it is `answer-7` for the question 7, and `answer-7-after-9` once the answer 9 is
+            deleted. A name of your own stays taken after a delete, for `dedup.window`.
+        timestamp:
+          type: integer
+          format: int64
+          minimum: 1
+          description: As in a send.
+        lease:
+          type: string
+          default: 60s
+          description: As in a send.
+        resume:
+          type: boolean
+          description: Set it in a retry. An open answer without text then counts as begun by this request.
+      required:
+      - payload
+      - state
+      - question_seq
+      - from_uid
+    FoundAnswer:
+      type: object
+      properties:
+        has_question:
+          type: boolean
+          description: Without its question, no answer can begin.
+        message:
+          $ref: '#/components/schemas/Message'
+        position:
+          type: string
+          description: A tail or a sync from here has the later changes.
+      required:
+      - has_question
+      - position
     AppendRequest:
       type: object
       properties:
@@ -8561,7 +8750,7 @@ components:
       in: query
       description: >-
         Number that the client gave the message. For a send, only allowed if the body is not JSON. A read without
-        `from_uid` searches up to 10,000 messages, the newest first; `next_cursor` continues with older ones. With
+        `from_uid` searches about 10,000 messages, the newest first; `next_cursor` continues with older ones. With
         `from_uid`, it finds only messages that arrived within `dedup.window`, or a little earlier.
       schema:
         type: string

@@ -228,6 +228,13 @@ class Tenancy(TemporaryCluster):
         if is_open:
             request.values["path"]["message_seq"] = sent.get("message_seq", 1)
             request.body = {"offset": 0, "text": "more"}
+        elif request.operation.name == "beginAnswer":
+            request.body = {
+                "payload": "",
+                "state": "open",
+                "question_seq": sent.get("message_seq", 1),
+                "from_uid": name,
+            }
         else:
             request.values["query"] = {"client_msg_no": name}
             if request.media is not None:

@@ -35,7 +35,8 @@ TRIES = 600  # additional valid requests for an operation that has not succeeded
 # An exchange that may never end gets this time. Then it stays open beside the next ones, and is judged later.
 BRIEF_SECONDS, OPEN_MAX, STREAM_MAX_BYTES = 0.005, 200, 256 * 1024
 MAY_WAIT = {"wait", "wait_for", "min_index", "position", "Last-Event-ID", "compactAllLogs"}  # parameters and operations
-NEEDS_MESSAGE = {"appendMessage", "closeMessage", "findMessage", "editMessageById"}  # which chance seldom supplies
+# Chance seldom supplies the message that these need.
+NEEDS_MESSAGE = {"appendMessage", "closeMessage", "findMessage", "editMessageById", "beginAnswer"}
 CHANGES_NODES = re.compile(r"(POST|DELETE) /v1/(admin/nodes|admin/placement|admin/upgrade|alarms)")  # only in part 3
 # What libmicrohttpd answers by itself, with an HTML page: malformed HTTP, and a head that does not fit into its memory.
 LIBRARY_STATUSES, HEAD_MAX_BYTES = {400, 413, 414, 431, 501, 505}, 22 * 1024

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"net/http"
 	"time"
 )
 
@@ -16,6 +17,37 @@ type Answer struct {
 	FromUID     string // who answers
 	// ClientMsgNo is that of its message, by default "answer-SEQ". Set it for a second answer to one question.
 	ClientMsgNo string
+}
+
+// A foundAnswer is what the server says of an answer.
+type foundAnswer struct {
+	Wire        *wireMessage `json:"message"`
+	HasQuestion bool         `json:"has_question"`
+	Position    string       `json:"position"`
+	message     Message      // zero if there is none
+}
+
+func (a Answer) path() (string, error) {
+	if a.FromUID == "" || a.QuestionSeq < 1 {
+		return "", invalid("an answer must have a FromUID, and a QuestionSeq of at least 1")
+	}
+	return channelPath(a.Channel, "/messages")
+}
+
+func (c *Client) findAnswer(ctx context.Context, a Answer) (foundAnswer, error) {
+	path, err := a.path()
+	if err != nil {
+		return foundAnswer{}, err
+	}
+	q := query("").withNumber("question_seq", a.QuestionSeq).with("from_uid", a.FromUID)
+	r := get(path+":answer", q.with("client_msg_no", a.ClientMsgNo))
+	return c.newAttempts(nil).fetch(ctx, r, plainDecoding, func(f *foundAnswer, _ http.Header) (foundAnswer, bool) {
+		var err error
+		if f.Wire != nil {
+			f.message, err = f.Wire.message(a.Channel)
+		}
+		return *f, err == nil && f.Position != ""
+	})
 }
 
 // AnswerOptions are those of [Client.StreamAnswer].
@@ -63,33 +95,27 @@ func (c *Client) StreamAnswerFrom(
 	lasting := *c
 	lasting.life = work
 
-	s, err := lasting.newLookup(answer)
-	w := &writer{answerLookup: s, AnswerOptions: orZero(options), ends: []context.Context{caller, c.life}}
+	path, err := answer.path()
+	w := &writer{client: &lasting, path: path, AnswerOptions: orZero(options), ends: []context.Context{caller, c.life}}
 	if err := cmp.Or(err, w.interrupted()); err != nil {
 		return Sent{}, err
 	}
 	w.TTL = cmp.Or(w.TTL, time.Minute)
-	return w.run(ctx, work, source)
+	return w.run(ctx, work, answer, source)
 }
 
 // StopAnswer ends a [Client.StreamAnswer], in any process, and returns the answer with its text so far. An answer that
 // has ended stays as it is. It fails with [ErrNotFound] if the answer has not begun, or was deleted.
 func (c *Client) StopAnswer(ctx context.Context, answer Answer) (Message, error) {
-	s, err := c.newLookup(answer)
-	if err == nil {
-		_, err = s.load(ctx)
-	}
-	if err == nil && s.message.State == StateOpen {
-		_, err = s.post(ctx, s.message.Seq, ":close", &wireAppend{State: StateStopped})
-		if err == nil || problemOf(err).Code == "message_closed" {
-			_, err = s.load(ctx)
+	found, err := c.findAnswer(ctx, answer)
+	if path, _ := answer.path(); found.message.State == StateOpen {
+		_, err = c.grow(ctx, path, found.message.Seq, ":close", &wireAppend{State: StateStopped})
+		if found.message = (Message{}); err == nil || problemOf(err).Code == "message_closed" {
+			found, err = c.findAnswer(ctx, answer)
 		}
 	}
-	if err == nil && s.message.Seq == 0 {
+	if err == nil && found.message.Seq == 0 {
 		err = &Error{kind: ErrNotFound, Code: "not_found", Detail: "the answer has not begun, or was deleted"}
 	}
-	if err != nil {
-		return Message{}, err
-	}
-	return s.message, nil
+	return found.message, err
 }

@@ -42,56 +42,51 @@ type FollowOptions struct {
 // FollowAnswer has the text so far of a [Client.StreamAnswer], whenever it grows. The writer can be any client.
 func (c *Client) FollowAnswer(answer Answer, options *FollowOptions) *Stream[AnswerEvent] {
 	o := orZero(options)
-	lookup, badAnswer := c.newLookup(answer)
+	a, badChannel := addressOf(answer.Channel)
 	heartbeat, badHeartbeat := heartbeatOf(o.Heartbeat)
-	if err := cmp.Or(badAnswer, badHeartbeat); err != nil {
+	if err := cmp.Or(badChannel, badHeartbeat); err != nil {
 		return refusedStream[AnswerEvent](err)
 	}
-	f := &follower{answerLookup: lookup}
-	end := time.Now().Add(cmp.Or(o.Wait, 15*time.Second))
-
-	s := &Stream[AnswerEvent]{}
-	s.read = func(ctx context.Context) ([]AnswerEvent, error) {
+	f, s, end := &follower{}, &Stream[AnswerEvent]{}, time.Now().Add(cmp.Or(o.Wait, 15*time.Second))
+	s.read = func(ctx context.Context) (_ []AnswerEvent, err error) {
 		if f.known.Seq != 0 {
 			end = time.Now().Add(heartbeat)
 		}
-		for {
-			if f.tail != nil {
-				if event := f.event(time.Until(end) <= 0); event.Kind != "" {
-					s.isDone = event.Kind != AnswerText
-					return []AnswerEvent{event}, nil
+		for err == nil {
+			if f.tail == nil {
+				if f.foundAnswer, err = c.findAnswer(ctx, answer); err != nil {
+					break
 				}
+				f.tail = &tail{client: c, address: a, place: tailPlace{position: f.Position}}
 			}
-			if err := f.update(ctx, end); err != nil {
-				return nil, err
+			if event := f.event(time.Until(end) <= 0); event.Kind != "" {
+				s.isDone = event.Kind != AnswerText
+				return []AnswerEvent{event}, nil
 			}
+			err = f.update(ctx, end)
 		}
+		return nil, err
 	}
 	return s
 }
 
 type follower struct {
-	*answerLookup
-	tail  *tail
+	foundAnswer
+	tail  *tail   // nil: the server must be asked again
 	known Message // what the caller has
 }
 
 func (f *follower) update(ctx context.Context, end time.Time) error {
-	if f.tail == nil {
-		position, err := f.load(ctx)
-		if err == nil {
-			f.tail = &tail{client: f.client, address: f.address, place: tailPlace{position: position}}
-		}
-		return err
-	}
 	f.tail.heartbeat = time.Until(end)
 	events, err := f.tail.read(ctx)
 	for _, event := range events {
-		if event.Kind == EventReset {
+		if event.Kind == EventEdit && event.Message.State != StateAbandoned {
+			if event.Message.Seq == f.known.Seq {
+				f.message = event.Message
+			}
+		} else if event.Kind != EventHeartbeat && (event.Kind != EventMessage || f.known.Seq == 0) {
 			f.tail = nil
 		}
-		f.take(event.Message)
-		f.drop(event.Ranges...)
 	}
 	return err
 }
@@ -109,7 +104,7 @@ func (f *follower) event(isDue bool) AnswerEvent {
 	}
 
 	switch isOpen := m.State == StateOpen; {
-	case !isDue && !hasBegun && m.Seq == 0 && f.hasQuestion:
+	case !isDue && !hasBegun && m.Seq == 0 && f.HasQuestion:
 		return AnswerEvent{}
 	case m.Seq == 0 || (hasBegun && m.Seq != f.known.Seq) || (isOpen && !hasGrown):
 		return AnswerEvent{Kind: AnswerGone}

@@ -73,7 +73,7 @@ type wireNewMessage struct {
 	*address
 	wirePayload
 	FromUID         string `json:"from_uid"`
-	ClientMsgNo     string `json:"client_msg_no"`
+	ClientMsgNo     string `json:"client_msg_no,omitzero"`
 	TTL             string `json:"ttl,omitzero"`
 	Timestamp       *int64 `json:"timestamp,omitzero"`
 	ExpectedLastSeq *int64 `json:"expected_last_seq,omitzero"`
@@ -82,6 +82,7 @@ type wireNewMessage struct {
 	State       State  `json:"state,omitzero"`
 	QuestionSeq int64  `json:"question_seq,omitzero"`
 	Lease       string `json:"lease,omitzero"`
+	Resume      bool   `json:"resume,omitzero"`
 }
 
 func (m NewMessage) wire(key string) (w wireNewMessage, err error) {

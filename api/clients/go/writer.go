@@ -3,7 +3,6 @@
 package lethe
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,15 +16,6 @@ const (
 	answerGrace      = 5 * time.Second        // for which a writer may clean up after its context has ended
 )
 
-func answerDeleted() error {
-	detail := "the question or the answer was deleted, so the answer is not stored"
-	return &Error{kind: ErrConflict, Code: "answer_deleted", Detail: detail}
-}
-
-func answerInProgress() error {
-	return &Error{kind: ErrConflict, Code: "answer_in_progress", Detail: "another call is writing this answer"}
-}
-
 // wireAppend is the body of an append or a close.
 type wireAppend struct {
 	Offset *int    `json:"offset,omitzero"`
@@ -34,13 +24,13 @@ type wireAppend struct {
 	*wirePayload
 }
 
-func (s *answerLookup) post(ctx context.Context, seq int64, verb string, body *wireAppend) (time.Duration, error) {
+func (c *Client) grow(ctx context.Context, path string, seq int64, verb string, body any) (time.Duration, error) {
 	type appended struct {
 		Seq   int64 `json:"message_seq"`
 		Pause int64 `json:"pause_ms"`
 	}
-	r := post(fmt.Sprint(s.path, "/", seq, verb), body)
-	reply, err := s.client.fetch(ctx, r, sendEffect(""), func(a *appended) bool { return a.Seq > 0 })
+	r := post(fmt.Sprint(path, "/", seq, verb), body)
+	reply, err := c.fetch(ctx, r, sendEffect(""), func(a *appended) bool { return a.Seq > 0 })
 	return time.Duration(reply.Pause) * time.Millisecond, certain(err)
 }
 
@@ -54,8 +44,9 @@ func certain(err error) error {
 
 // A writer makes the requests of a streamed answer.
 type writer struct {
-	*answerLookup
 	AnswerOptions
+	client *Client
+	path   string
 	ends   []context.Context // of the caller and the client. A derived context would end a moment later
 	text   answerText
 	sent   Sent
@@ -72,47 +63,34 @@ func (w *writer) interrupted() error {
 	return nil
 }
 
-// begin returns a Duplicate if the answer is stored already. A name stays taken after the delete of its message.
-func (w *writer) begin(ctx, work context.Context) (Sent, error) {
-	lease, badTTL := durationText("TTL", w.TTL)
-	_, err := w.load(ctx)
-	key, mayBeOurs := w.key, false
-	for err = cmp.Or(badTTL, err); err == nil && w.message.Seq == 0; {
-		if !w.hasQuestion {
-			return Sent{}, answerDeleted()
-		}
-		body, _ := NewMessage{FromUID: w.FromUID, Payload: Text(""), Timestamp: w.Timestamp}.wire(key)
-		body.State, body.QuestionSeq, body.Lease = StateOpen, w.QuestionSeq, lease
-		a := w.client.newAttempts(sendEffect(""))
-		convert := func(reply *wireSent, _ http.Header) (Sent, bool) { return reply.sent(), reply.Seq > 0 }
-		sent, refusal := a.fetch(work, post(w.path, &body), plainDecoding, convert)
-		isLate := problemOf(refusal).Code == "client_msg_no_reused" || errors.Is(certain(refusal), ErrNotFound)
-		if !isLate && !sent.Duplicate {
-			return sent, notStored(refusal)
-		}
-
-		mayBeOurs = a.isUnknown && sent.Duplicate // if it is not, one of the two writers gets "offset_mismatch"
-		if !sent.IsDeleted {
-			_, err = w.load(ctx) // someone may just have stored the answer, or deleted the question
-		}
-		switch {
-		case err != nil || w.message.Seq != 0 || !w.hasQuestion:
-		case isLate:
-			err = certain(refusal)
-		case w.ClientMsgNo == "":
-			key = fmt.Sprint(w.key, laterAnswer, sent.Seq)
-		case sent.Seq <= w.QuestionSeq:
-			err = &Error{kind: ErrInvalid, Code: "client_msg_no_reused", Detail: "ClientMsgNo names an earlier message"}
-		default:
-			err = alreadyDeleted()
-		}
+// begin returns a Duplicate if the answer is stored already.
+func (w *writer) begin(work context.Context, answer Answer) (Sent, error) {
+	body, _ := NewMessage{FromUID: answer.FromUID, Payload: Text(""), Timestamp: w.Timestamp}.wire(answer.ClientMsgNo)
+	lease, err := durationText("TTL", w.TTL)
+	if err != nil {
+		return Sent{}, err
 	}
-
-	m, isOpen := w.message, w.message.State == StateOpen
-	if err != nil || (isOpen && (m.Payload.String() != "" || !mayBeOurs)) {
-		return Sent{}, cmp.Or(notStored(err), answerInProgress())
+	body.State, body.QuestionSeq, body.Lease = StateOpen, answer.QuestionSeq, lease
+	retry := body
+	retry.Resume = true
+	r := &request{method: http.MethodPost, path: w.path + ":answer", body: &body, retryBody: &retry}
+	convert := func(reply *wireSent, _ http.Header) (Sent, bool) { return reply.sent(), reply.Seq > 0 }
+	sent, err := w.client.newAttempts(sendEffect("")).fetch(work, r, plainDecoding, convert)
+	if sent.IsDeleted {
+		return Sent{}, alreadyDeleted()
 	}
-	return Sent{Seq: m.Seq, ID: m.ID, ClientMsgNo: m.ClientMsgNo, Timestamp: m.Timestamp, Duplicate: !isOpen}, nil
+	return sent, notStored(answerError(certain(err)))
+}
+
+func answerError(err error) error {
+	switch problem := problemOf(err); {
+	case problem.Code == "seq_deleted" || problem.Code == "seq_not_found" || problem.State == StateAbandoned:
+		detail := "the question or the answer was deleted, so the answer is not stored"
+		return &Error{kind: ErrConflict, Code: "answer_deleted", Detail: detail}
+	case problem.Code == "offset_mismatch" || problem.Code == "message_open":
+		return &Error{kind: ErrConflict, Code: "answer_in_progress", Detail: "another call is writing this answer"}
+	}
+	return err
 }
 
 // notStored takes the error of any request but the last. The answer is certainly not stored after it.
@@ -125,16 +103,10 @@ func notStored(err error) error {
 
 func (w *writer) write(ctx context.Context, verb string, body wireAppend) (time.Duration, error) {
 	body.Offset = &w.offset
-	pause, err := w.post(ctx, w.sent.Seq, verb, &body)
+	pause, err := w.client.grow(ctx, w.path, w.sent.Seq, verb, &body)
 	isOutage := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) // a further request would fail too
 	w.isOurs = !errors.Is(err, ErrConflict) && !errors.Is(err, ErrNotFound) && (!isOutage || ctx.Err() != nil)
-	switch problem := problemOf(err); {
-	case errors.Is(err, ErrNotFound) || problem.State == StateAbandoned:
-		return 0, answerDeleted()
-	case problem.Code == "offset_mismatch":
-		return 0, answerInProgress()
-	}
-	return pause, err
+	return pause, answerError(err)
 }
 
 // appendAll returns when the source has ended, with its error.
@@ -181,14 +153,14 @@ func (w *writer) complete(work context.Context) error {
 	return err
 }
 
-func (w *writer) run(ctx, work context.Context, source AnswerSource) (_ Sent, err error) {
-	if w.sent, err = w.begin(ctx, work); err != nil || w.sent.Duplicate {
+func (w *writer) run(ctx, work context.Context, answer Answer, source AnswerSource) (_ Sent, err error) {
+	if w.sent, err = w.begin(work, answer); err != nil || w.sent.Duplicate {
 		return w.sent, err
 	}
 	w.isOurs = true
 	defer func() { // also after a panic. Its failure must not hide the cause
 		if w.isOurs {
-			if _, err := w.post(work, w.sent.Seq, ":close", &wireAppend{State: StateAbandoned}); err != nil {
+			if _, err := w.client.grow(work, w.path, w.sent.Seq, ":close", &wireAppend{State: StateAbandoned}); err != nil {
 				w.client.logger.InfoContext(work, "lethe: an answer is left to its lease", "code", problemOf(err).Code)
 			}
 		}

@@ -7,6 +7,8 @@
 
 /* send.c, batch.c */
 request_handler send_run, batch_channel_run, batch_run;
+/* answer.c */
+request_handler answer_find_run, answer_begin_run;
 /* message_page.c */
 request_handler messages_run, message_run, message_find_run;
 /* sync.c, tail.c, feed.c, export.c */

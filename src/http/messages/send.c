@@ -1,31 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/channels/{channel_type}/{channel_id}/messages: sends one message with one command, and replies when the
  * command is applied. message_input.c parses the message. */
+#include "http/messages/send.h"
+
 #include <string.h>
 
 #include "base/utf8.h"
-#include "http/messages/erased.h"
 #include "http/messages/grow.h"
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
 #include "text/jwrite.h"
 #include "http/request/reply.h"
-#include "http/messages/etag.h"
 #include "http/request/route.h"
 #include "text/words.h"
 
-struct send {
-    struct erased_check erased; /* must be the first member */
-    struct message_input item;
-    struct etag if_match;
-};
-
-/* Sets Location to the new message: the request's path and the seq. */
+/* Sets Location to the new message: the request's path up to "/messages", and the seq. */
 static void set_location(struct request *req, uint64_t seq)
 {
     char buffer[DIGITS_SIZE];
     const char *digits = digits_of(seq, buffer);
     size_t len = req->path.raw.len;
+    while (req->path.raw.data[len - 1] != '/')
+        len--;
+    len += strlen("messages");
     char *location = arena_alloc(&req->arena, len + 1 + DIGITS_SIZE);
     memcpy(location, req->path.raw.data, len);
     location[len] = '/';
@@ -49,10 +46,28 @@ static void reply_refusal(struct request *req, const struct send *send, const st
     reply_problem_end(req);
 }
 
+/* 201 for a new message, and 200 for the retry of one that is already stored. */
+void send_reply(struct request *req, const struct msg_append_result *result)
+{
+    const struct send *send = req->state;
+    if (result->err != OK) {
+        reply_refusal(req, send, result);
+        return;
+    }
+
+    buf_put_u8(&req->out, '{');
+    message_input_write_result(&req->out, &send->item, /* with_channel */ true, result);
+    buf_put_u8(&req->out, '}');
+    set_location(req, result->seq);
+    if (req->route->takes_if_match)
+        etag_set_sent(req, &send->if_match, result);
+    reply_send(req, result->duplicate ? 200 : 201, MEDIA_JSON);
+}
+
 static void append_or_reply(struct request *req);
 
-/* Runs when the command has ended. Replies 201 for a new message, and 200 for the retry of one that is already
- * stored. A send with the client_msg_no of an open message stops that with its payload, and then counts as a retry. */
+/* Runs when the command has ended. A send with the client_msg_no of an open message stops that with its payload, and
+ * then counts as a retry. */
 static void reply_after_append(struct request *req)
 {
     const struct send *send = req->state;
@@ -63,19 +78,10 @@ static void reply_after_append(struct request *req)
 
     assert(result != NULL && result->appends_count == 1);
     const struct msg_append_result *append = &result->appends[0];
-    if (append->err == ERR_MESSAGE_OPEN) {
+    if (append->err == ERR_MESSAGE_OPEN)
         grow_stop_by_send(req, append->seq, &send->item.message, append_or_reply);
-    } else if (append->err != OK) {
-        reply_refusal(req, send, append);
-    } else {
-        buf_put_u8(&req->out, '{');
-        message_input_write_result(&req->out, &send->item, /* with_channel */ true, append);
-        buf_put_u8(&req->out, '}');
-        set_location(req, append->seq);
-        etag_set_sent(req, &send->if_match, append);
-        reply_send(req, append->duplicate ? 200 : 201, MEDIA_JSON);
-    }
-
+    else
+        send->on_result(req, append);
     msg_result_free(result);
 }
 
@@ -175,6 +181,14 @@ static void append_or_reply(struct request *req)
         reply_problem(req, err, &why);
 }
 
+void send_submit(struct request *req, struct send *send)
+{
+    send->erased.items = &send->item;
+    send->erased.count = 1;
+    send->erased.next = append_or_reply;
+    erased_check_start(req, &send->erased);
+}
+
 /* Handles a send: parses the message and its headers, and submits the command. reply_after_append replies. */
 void send_run(struct request *req)
 {
@@ -190,8 +204,6 @@ void send_run(struct request *req)
         return;
     }
 
-    send->erased.items = &send->item;
-    send->erased.count = 1;
-    send->erased.next = append_or_reply;
-    erased_check_start(req, &send->erased);
+    send->on_result = send_reply;
+    send_submit(req, send);
 }

@@ -18,6 +18,7 @@ NOT_DESTRUCTIVE = (
     "/messages",
     ":append",
     ":close",
+    ":answer",
     ":batch",
     ":sync",
     ":count",

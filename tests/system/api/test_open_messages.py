@@ -322,3 +322,51 @@ def test_no_file_has_a_text_that_was_erased_while_it_grew():
         daemon.resume()
         wanted = {"erased": [piece.encode() for some in pieces.values() for piece in some], "kept": [kept.encode()]}
         equal(list(find(files, wanted)), ["kept"])
+
+
+def test_a_question_gets_one_answer(daemon):
+    client, room = Client(daemon), (2, "one-answer")
+    target = path_of(room) + "/messages:answer"
+    body = {"payload": "", "state": "open", "question_seq": 1, "from_uid": "bot"}
+
+    def find(query=""):
+        found = client.get(f"{target}?question_seq=1&from_uid=bot{query}", expect=200).json
+        return found["has_question"], found.get("message", {}).get("message_seq")
+
+    equal((client.post(target, body, expect=404).json["code"], find()), ("seq_not_found", (False, None)))
+    client.fill(room, 1500)  # more than two pages of the search
+    client.send(room, "forged", from_uid="eve", client_msg_no="answer-1")
+    equal(find(), (True, None))
+    for name in "answer-1", "answer-1-after-1502", "answer-1-after-1503":
+        begun = client.post(target, body, expect=201)
+        seq = begun.json["message_seq"]
+        message = f"{path_of(room)}/messages/{seq}"
+        equal((begun.json["client_msg_no"], begun.headers["location"], find()), (name, message, (True, seq)))
+        equal(client.post(target, body, expect=409).json["code"], "message_open")
+        equal(client.post(target, body | {"resume": True}, expect=201).json, begun.json)
+        client.post(message + ":append", {"offset": 0, "text": "a"}, expect=200)
+        client.post(target, body | {"resume": True}, expect=409)
+        client.post(message + ":close", {"offset": 1}, expect=200)
+        equal(client.post(target, body, expect=200).json, begun.json | {"duplicate": True})
+        equal(find("&client_msg_no=other"), (True, None))
+        client.delete(message, expect=200)
+
+    for wrong in {"payload": "a"}, {"from_uid": ""}, {"state": "complete"}, {"resume": 1}, {"ttl": "1h"}:
+        client.post(target, body | wrong, expect=400)
+    client.get(target + "?question_seq=1", expect=400)
+    client.delete(path_of(room) + "/messages/1", expect=200)
+    equal((client.post(target, body, expect=410).json["code"], find()), ("seq_deleted", (False, None)))
+    equal(client.page(room)["last_seq"], 1504)
+
+
+def test_writers_that_begin_at_once_get_one_answer(daemon):
+    room = (2, "rival-answers")
+    Client(daemon).fill(room, 20)
+
+    def begin(question_seq):
+        body = {"payload": "", "state": "open", "question_seq": question_seq, "from_uid": "bot"}
+        return Client(daemon).post(path_of(room) + "/messages:answer", body).status
+
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        for question_seq in range(1, 21):
+            equal(sorted(pool.map(begin, [question_seq] * 4)), [201, 409, 409, 409])

@@ -126,6 +126,10 @@ def tenant_changes(tenant):
     tenant.ask("POST", "/v1/channels/2/m-new/messages", {"payload": "", "state": "open", "client_msg_no": "o"})
     tenant.ask("POST", "/v1/channels/2/m-new/messages/2:append", {"offset": 0, "text": "o"})
     tenant.ask("POST", "/v1/channels/2/m-new/messages/2:close", {"offset": 1})
+    answer = {"payload": "", "state": "open", "question_seq": 1, "from_uid": "bot"}
+    tenant.ask("POST", "/v1/channels/2/m-new/messages:answer", answer)
+    tenant.ask("POST", "/v1/channels/2/m-new/messages/3:close", {"offset": 0})
+    tenant.ask("GET", "/v1/channels/2/m-new/messages:answer?question_seq=1&from_uid=bot")
     for dry_run in (True, False):
         tenant.ask("PUT", "/v1/retention/own", OWN | {"max_messages": 1 if dry_run else 99, "dry_run": dry_run})
         tenant.ask("PUT", f"{room}/retention", {"max_age": "9d", "dry_run": dry_run})

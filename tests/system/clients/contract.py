@@ -13,7 +13,9 @@ OPERATOR_TAGS = {"health", "cluster", "admin", "wukongim"}  # but an application
 OTHER_FORMS = {
     "deleteMessage": "delete",
     "deleteMessageRange": "delete_range",
-    "appendMessage": "stream_answer",  # answers.py tests these two
+    "beginAnswer": "stream_answer",  # answers.py tests these four
+    "appendMessage": "stream_answer",
+    "findAnswer": "follow_answer",
     "closeMessage": "stop_answer",
     "exportMessages": "export",
     "tailMessages": "tail",

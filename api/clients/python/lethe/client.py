@@ -366,7 +366,7 @@ class AsyncClient:
         Raises Conflict if the question or the answer is deleted meanwhile, or if another call is writing this answer.
         """
         answer = Answer(self._net, channel, question_seq, from_uid, client_msg_no)
-        return await answers.Writer(answer, pieces, ttl).write({"timestamp": timestamp}, payload, on_begin)
+        return await answers.Writer(answer, pieces, ttl).write(timestamp, payload, on_begin)
 
     async def stop_answer(
         self, channel: str, question_seq: int, *, from_uid: str, client_msg_no: str | None = None

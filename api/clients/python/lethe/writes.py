@@ -34,7 +34,7 @@ def send_write(key: str) -> Write:
     return Write(retry_key=key, is_harmless_late=True, final_statuses=(409, 412))
 
 
-def message_body(message: Mapping[str, Json], key: str) -> Members:
+def message_body(message: Mapping[str, Json], key: str | None) -> Members:
     require("payload" in message, "a message must have a 'payload'")
     require(message.get("from_uid"), "'from_uid' must name a user, so that its messages can be erased")
     body = {**message, "client_msg_no": message.get("client_msg_no") or key, "ttl": duration_of(message.get("ttl"))}

@@ -21,9 +21,7 @@ const RENEW_PAUSE = 1000;
 /** For which an aborted call waits until its answer is deleted. */
 const GRACE = 5000;
 /** After these statuses, it does not matter whether an earlier attempt was applied. */
-const WRITE = { isHarmlessLate: true, finalStatuses: [404, 409, 410] };
-/** Of a begin that another request has overtaken. */
-const LATE = ["client_msg_no_reused", "seq_deleted", "seq_not_found"];
+const WRITE = { isHarmlessLate: true, finalStatuses: [404, 409, 410, 422] };
 
 const deleted = () =>
   new Conflict(problemOf("answer_deleted", "the question or the answer was deleted, so the answer is not stored"));
@@ -35,53 +33,36 @@ function post(answer: Answer, end: string, body: Members, signal?: Signal, retry
   return answer.net.write(call, { ...WRITE, retryKey });
 }
 
+function refusalOf(error: Json): unknown {
+  if (["seq_deleted", "seq_not_found"].includes(error?.code) || error?.problem?.state === "abandoned") return deleted();
+  return ["offset_mismatch", "message_open"].includes(error?.code) ? inProgress() : error;
+}
+
+/** Returns a `duplicate` if the answer is stored already. */
+async function begin(answer: Answer, options: StreamAnswerOptions, lease: number, late: Stop): Promise<Sent> {
+  const { timestamp } = writes.messageBody({ payload: "", fromUid: options.fromUid, timestamp: options.timestamp }, "");
+  const body = { ...answer.name, payload: "", state: "open", lease: durationOf(lease), timestamp };
+  const [path, retryBody] = [answer.path + ":answer", { ...body, resume: true }];
+  const call: Call = { method: "POST", path, body, retryBody, expect: "message_seq", signal: late };
+  const reply = await answer.net.call(call, new Attempts(answer.net, options.signal, WRITE)).catch((error) => {
+    throw refusalOf(error);
+  });
+  writes.checkStored([reply.value]);
+  return reply.value;
+}
+
 export async function stopAnswer(answer: Answer): Promise<Message> {
   await answer.load();
-  const open = answer.message();
+  const open = answer.message;
   if (open?.state === "open") {
     await post(answer, `${open.message_seq}:close`, { state: "stopped" }, answer.options.signal).catch((error) => {
       if (error?.code !== "message_closed") throw error;
     });
     await answer.load();
   }
-  const message = answer.message();
+  const { message } = answer;
   if (!message) throw new NotFound(problemOf("not_found", "the answer has not begun, or was deleted"));
   return message;
-}
-
-/** Returns a `duplicate` if the answer is stored already. A name stays taken after the delete of its message. */
-async function begin(answer: Answer, options: StreamAnswerOptions, lease: number, late: Stop): Promise<Sent> {
-  const { fromUid, timestamp, signal } = options;
-  const members = { state: "open", question_seq: answer.questionSeq, lease: durationOf(lease) };
-  let [key, mayBeOurs] = [answer.key, false];
-  await answer.load();
-  while (!answer.message()) {
-    if (!answer.hasQuestion()) throw deleted();
-    const body = { ...writes.messageBody({ payload: "", fromUid, timestamp }, key), ...members };
-    const call: Call = { method: "POST", path: answer.path, body, expect: "message_seq", signal: late };
-    const attempts = new Attempts(answer.net, signal, WRITE);
-    const reply = await answer.net.call(call, attempts).catch(async (error) => {
-      if (!LATE.includes(error?.code)) throw error;
-      await answer.load();
-      if (!answer.message() && answer.hasQuestion()) throw error;
-    });
-    if (!reply) continue;
-    const sent: Sent = reply.value;
-    if (!sent.duplicate) return sent;
-
-    mayBeOurs = attempts.isUnknown; // if it is not, one of the two writers gets "offset_mismatch"
-    if (!sent.is_deleted) await answer.load();
-    if (!answer.message() && !answer.laterKey) {
-      demand(sent.message_seq > answer.questionSeq, "'clientMsgNo' names an earlier message", "client_msg_no_reused");
-      writes.checkStored([{ ...sent, is_deleted: true }]);
-    }
-    key = answer.laterKey + sent.message_seq;
-  }
-
-  const found = answer.message()!;
-  if (found.state === "open" && (found.payload || !mayBeOurs)) throw inProgress();
-  const { message_seq, message_id, client_msg_no } = found;
-  return { message_seq, message_id, client_msg_no, timestamp: found.timestamp, duplicate: found.state !== "open" };
 }
 
 /** A begin that is on its way and the cleanup outlast an abort, so that the caller can answer again at once. */
@@ -132,8 +113,7 @@ async function writeAnswer(answer: Answer, pieces: Pieces, options: StreamAnswer
     return post(answer, end, { offset, ...body }, signal, sent.client_msg_no).catch((error) => {
       const isFinal = [Conflict, NotFound, Unavailable, OutcomeUnknown].some((kind) => error instanceof kind);
       if (isFinal && !signal?.aborted) isOurs = false;
-      if (error instanceof NotFound || error?.problem?.state === "abandoned") throw deleted();
-      throw error?.code === "offset_mismatch" ? inProgress() : error;
+      throw refusalOf(error);
     });
   }
 

@@ -2,56 +2,36 @@
 // Finds the answer to a question in its channel, and follows it.
 import { demand } from "./errors.js";
 import type { AnswerOptions, FollowAnswerOptions } from "./options.js";
-import { milliseconds, pathOf, whole } from "./parameters.js";
+import { type Members, milliseconds, pathOf, whole } from "./parameters.js";
 import { messageOf } from "./payloads.js";
 import type { Poller } from "./poller.js";
 import type { AnswerEvent, Message } from "./shapes.js";
-import { Pages, type Source } from "./streams.js";
+import type { Source } from "./streams.js";
 import { Tail } from "./tail.js";
 import type { Transport } from "./transport.js";
 import { type Signal, now } from "./waiting.js";
 
-/** What a channel has of one answer. An abandoned message, which a legal hold keeps, counts as deleted. */
+/** Names an answer, and has what the server has last said of it. */
 export class Answer {
   readonly path: string;
-  readonly key: string;
-  /** With the seq of a deleted answer, it names the one that replaces it. Empty if the caller has chosen the name. */
-  readonly laterKey: string;
-  /** The question and the answer. */
-  seen: Message[] = [];
+  readonly name: Members;
+  message?: Message;
+  hasQuestion = false;
 
-  constructor(
-    readonly net: Transport,
-    readonly channel: string,
-    readonly questionSeq: number,
-    readonly options: AnswerOptions,
-  ) {
-    demand(options.fromUid, "'fromUid' must name a user, so that its messages can be erased");
+  constructor(readonly net: Transport, readonly channel: string, questionSeq: number, readonly options: AnswerOptions) {
+    const { fromUid, clientMsgNo } = options;
+    demand(fromUid, "'fromUid' must name a user, so that its messages can be erased");
     this.path = pathOf(channel) + "/messages";
-    this.key = options.clientMsgNo || `answer-${questionSeq}`;
-    this.laterKey = options.clientMsgNo ? "" : `${this.key}-after-`;
-    whole("questionSeq", questionSeq, 1);
+    this.name = { question_seq: whole("questionSeq", questionSeq, 1), from_uid: fromUid };
+    if (clientMsgNo) this.name.client_msg_no = clientMsgNo;
   }
 
-  hasQuestion = (): boolean => this.seen.some((one) => one.message_seq === this.questionSeq);
-  message = (): Message | undefined => this.seen.find((one) => one.message_seq > this.questionSeq);
-
-  take(one: Message): void {
-    const isNamed = one.client_msg_no === this.key || (this.laterKey && one.client_msg_no.startsWith(this.laterKey));
-    if (one.message_seq !== this.questionSeq && !(isNamed && one.from_uid === this.options.fromUid)) return;
-    this.seen = this.seen.filter((other) => other.message_seq !== one.message_seq);
-    if (one.state !== "abandoned") this.seen.push(one);
-  }
-
-  /** Reads from the question to the answer, and returns the position. */
-  async load(signal: Signal | undefined = this.options.signal): Promise<string | null> {
-    this.seen = [];
-    const start = { start_seq: this.questionSeq, order: "asc" };
-    const list = { path: this.path, member: "messages", convert: messageOf, limit: undefined, start };
-    const pages = new Pages<Message>(this.net, list);
-    while (!pages.isDone && !this.message()) (await pages.read(signal)).forEach((one) => this.take(one));
-    if (pages.error && !this.message()) throw pages.error;
-    return pages.position;
+  /** Returns the position. */
+  async load(signal: Signal | undefined = this.options.signal): Promise<string> {
+    const call = { method: "GET", path: this.path + ":answer", query: this.name, expect: "position", signal };
+    const found = await this.net.read(call);
+    [this.hasQuestion, this.message] = [found.has_question, found.message && messageOf(found.message)];
+    return found.position;
   }
 }
 
@@ -80,10 +60,10 @@ export class Follower implements Source<AnswerEvent> {
       if (event) return [event];
 
       for (const change of await this.tail.read(signal, end)) {
-        if (change.event === "message" || change.event === "edit") answer.take(change.message);
-        if (change.event === "reset") this.tail = undefined;
-        for (const { start_seq, end_seq } of change.event === "delete" ? change.ranges : []) {
-          answer.seen = answer.seen.filter((one) => one.message_seq < start_seq || end_seq < one.message_seq);
+        if (change.event === "edit" && change.message.state !== "abandoned") {
+          if (change.message.message_seq === this.known?.message_seq) answer.message = change.message;
+        } else if (change.event !== "heartbeat" && (change.event !== "message" || !this.known)) {
+          this.tail = undefined; // asks the server again
         }
       }
     }
@@ -91,9 +71,9 @@ export class Follower implements Source<AnswerEvent> {
 
   private event(isDue: boolean): AnswerEvent | undefined {
     const { answer, known } = this;
-    const message = answer.message();
+    const { message } = answer;
     if (!message || (known && known.message_seq !== message.message_seq)) {
-      return known || isDue || !answer.hasQuestion() ? { event: "gone" } : undefined;
+      return known || isDue || !answer.hasQuestion ? { event: "gone" } : undefined;
     }
     if (message.state !== "open") return { event: "done", message };
     if (known && !message.payload.startsWith(known.payload)) return { event: "gone" }; // the cluster was restored
