@@ -307,13 +307,13 @@ enum step verb_sick(struct world *world, const struct words *words)
 enum {
     HOT_MS = 12000,
     HOT_WITH_LAG_MS = 16000, /* the reports over the late link need some seconds to expire */
+    REPLAN_MS = 45000,       /* with calm_down, more than the minute after which replicas, and so leaders, may move */
     CLIENTS = 4,
     UPLINK_MBIT = 50,    /* the slowest link for which src/node/README.md promises this with any traffic */
     LAG_GROWS_MS = 2000, /* see delay_one_follower */
     CPU_US_PER_BYTE = 2,
     QUOTA_US_PER_MS = 200,
     QUOTA_SAVED_US = 40000, /* a machine saves no more of the quota that it has not used */
-    STILL_MAX_MS = 600,     /* a real quota spreads a burst of work, such as an install, over many periods */
     HOT_DISK_MS = 30,       /* for each part of a batch. That is what a limit of IOPS allows */
 };
 
@@ -326,7 +326,6 @@ struct load {
     uint64_t mbit, lag_ms;                  /* of the network */
     const struct op *sends[CLIENTS];        /* the last one of each client */
     uint64_t quota_us[WORLD_NODES_MAX + 1]; /* a machine stands still while it has used more CPU time than this */
-    uint64_t still_ms[WORLD_NODES_MAX + 1];
 };
 
 /* Each client sends its next message when the last one has been answered. */
@@ -364,8 +363,7 @@ static void limit_machines(struct world *world, struct load *load)
         } else if (load->resource == CPU) {
             machine->cpu_us_per_byte = CPU_US_PER_BYTE;
             load->quota_us[id] = MIN(load->quota_us[id] + STEP_MS * QUOTA_US_PER_MS, machine->cpu_us + QUOTA_SAVED_US);
-            machine->is_paused = machine->cpu_us > load->quota_us[id] && load->still_ms[id] < STILL_MAX_MS;
-            load->still_ms[id] = machine->is_paused ? load->still_ms[id] + STEP_MS : 0;
+            machine->is_paused = machine->cpu_us > load->quota_us[id];
         } else if (load->sends[0] != NULL) {
             slot_id slot = load->sends[0]->slot;
             node_id leader = world_leader(world, slot);
@@ -448,6 +446,8 @@ enum step verb_hot(struct world *world, const struct words *words)
         return step;
     if (!world_is_member(world, load.node))
         return STEP_NOTHING;
+    if (world->sim->spares > 0 && !world_run(world, REPLAN_MS))
+        return STEP_FAILED;
 
     for (node_id id = 1; id <= world->nodes; id++)
         load.quota_us[id] = world->machines[id].cpu_us;
