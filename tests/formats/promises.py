@@ -31,7 +31,7 @@ def current_names():
         if line.startswith("### "):
             command = f"lethectl {line[4:]}"
             names.add(command)
-        elif line.startswith("| `-"):
+        elif line.startswith(("| `-", "It takes [`-", "It also takes [`-")):
             names.update(f"{command} {flag}" for flag in re.findall(r"(?:`|, )(--?[a-z][a-z-]*)", line.split(" | ")[0]))
     return sorted(names)
 
