@@ -233,9 +233,9 @@ def read_users(path: str) -> dict[str, int]:
     for number, line in enumerate(read_file(path, max_mib=1).splitlines(), 1):
         user = line.decode("utf-8-sig", errors="surrogateescape")
         require(not re.search("[\udc80-\udcff]", user), f"line {number} of {path} is not in UTF-8", ValueError)
-        if user.strip(" \t"):
-            if not matches(user, "[^\0-\x1f]+") or user != user.strip(" "):
-                raise ValueError(f"line {number} of {path} has a control character, or begins or ends with a space")
+        user = user.strip(" \t")
+        if user:
+            require(matches(user, "[^\0-\x1f]+"), f"line {number} of {path} has a control character", ValueError)
             users.setdefault(user, number)
     if not users:
         raise ValueError(f"{path} names no user")

@@ -6,6 +6,7 @@
 #include "base/utf8.h"
 #include "text/number.h"
 #include "text/times.h"
+#include "text/units.h"
 #include "text/words.h"
 
 #include <inttypes.h>
@@ -122,6 +123,13 @@ static bool parse_with_unit(enum config_type type, struct bytes text, uint64_t *
     return type == CONFIG_IS_DAYS ? parse_days(text, ret_value) : number_parse(text, UINT64_MAX, ret_value);
 }
 
+static const char *explain_refusal(enum config_type type, struct bytes text)
+{
+    if (type == CONFIG_IS_SIZE)
+        return units_explain_size(text);
+    return type == CONFIG_IS_NUMBER ? "" : units_explain_duration(text);
+}
+
 /* Prints a number in the largest unit that expresses it exactly: a size of 2048 as "2KiB", a time of 1500 as
  * "1500ms". Zero is printed in the smallest unit. */
 static void print_with_unit(enum config_type type, uint64_t value, struct buf *out)
@@ -152,8 +160,9 @@ static enum err set_number(struct config *config, enum config_option option, con
     const struct config_row *row = &config_table_rows[option];
     uint64_t value = 0;
     if (!parse_with_unit(row->type, bytes_of_string(text), &value))
-        return why_set(why, ERR_BAD_CONFIG, "'%s' must be %s, not '%.*s'", row->key, config_table_types[row->type].form,
-                       SHOWN_MAX_BYTES, text);
+        return why_set(why, ERR_BAD_CONFIG, "'%s' must be %s, not '%.*s'%s", row->key,
+                       config_table_types[row->type].form, SHOWN_MAX_BYTES, text,
+                       explain_refusal(row->type, bytes_of_string(text)));
 
     if (value < row->min || value > row->max) {
         struct buf range = BUF_INIT;

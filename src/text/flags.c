@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "text/number.h"
 #include "text/times.h"
+#include "text/units.h"
 #include "text/words.h"
 
 #include <inttypes.h>
@@ -43,8 +44,8 @@ static enum err set_number(const struct flag *flag, const char *text, struct why
     uint64_t value = 0;
     uint64_t max = flag->max != 0 ? flag->max : INT64_MAX;
     if (flag->kind == FLAG_SIZE && !number_parse_size(bytes_of_string(text), INT64_MAX, &value))
-        return why_set(why, ERR_BAD_PARAMETER, "--%s must be a size like 8MiB or a number of bytes, not '%.60s'",
-                       flag->name, text);
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be a size like 8MiB or a number of bytes, not '%.60s'%s",
+                       flag->name, text, units_explain_size(bytes_of_string(text)));
     if (flag->kind == FLAG_NUMBER && !number_parse(bytes_of_string(text), INT64_MAX, &value))
         return why_set(why, ERR_BAD_PARAMETER, "--%s must be a whole number, not '%.60s'", flag->name, text);
     if (value < flag->min || value > max)
@@ -60,8 +61,8 @@ static enum err set_duration(const struct flag *flag, const char *text, struct w
 {
     uint64_t ms = 0;
     if (!times_parse_duration(bytes_of_string(text), UINT64_MAX, &ms))
-        return why_set(why, ERR_BAD_PARAMETER, "--%s must be a time like 250ms, 10s or 5m, not '%.60s'", flag->name,
-                       text);
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be a time like 250ms, 10s or 5m, not '%.60s'%s", flag->name,
+                       text, units_explain_duration(bytes_of_string(text)));
     if (flag->max != 0 && (ms < flag->min || ms > flag->max))
         return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %" PRIu64 " ms to %" PRIu64 " ms", flag->name,
                        flag->min, flag->max);

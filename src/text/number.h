@@ -12,8 +12,8 @@ bool number_parse(struct bytes text, uint64_t max, uint64_t *ret);
 /* Parses two such numbers with a hyphen between them, as in the id of a delete: "3-17". */
 bool number_parse_pair(struct bytes text, uint64_t max, uint64_t *ret_first, uint64_t *ret_second);
 
-/* Parses a number of bytes, with an optional unit: "512", "512B", "64KiB", "8MiB", "1GiB" or "2TiB". Returns false
- * if text is anything else, or means more than max bytes. */
+/* Parses a number of bytes, with an optional unit: "512", "8MiB", "512M" (the same unit), "1.5 GB" (10^9). Drops a
+ * part of a byte. Returns false if text is anything else, or means more than max bytes. */
 bool number_parse_size(struct bytes text, uint64_t max, uint64_t *ret);
 
 /* The value of a hexadecimal digit in either case; -1 for another byte. */

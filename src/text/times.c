@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "base/check.h"
+#include "text/lines.h"
 #include "text/number.h"
 
 /* 9999-12-31T23:59:59.999Z */
@@ -196,9 +197,25 @@ static struct bytes consume_leading(struct bytes *text, bool of_digits)
 /* Returns the milliseconds of the unit with this name, or 0 if there is no such unit. */
 static uint64_t find_unit_ms(struct bytes name)
 {
-    for (size_t i = 0; i < ARRAY_LEN(units); i++)
-        if (bytes_is_equal(name, bytes_of_string(units[i].name)))
-            return units[i].ms;
+    static const struct {
+        const char *names[5];
+        uint64_t ms;
+    } spellings[] = {{{"y", "yr", "yrs", "year", "years"}, 365ull * DAY_MS},
+                     {{"w", "week", "weeks"}, 7ull * DAY_MS},
+                     {{"d", "day", "days"}, DAY_MS},
+                     {{"h", "hr", "hrs", "hour", "hours"}, 3600000},
+                     {{"m", "min", "mins", "minute", "minutes"}, 60000},
+                     {{"s", "sec", "secs", "second", "seconds"}, 1000},
+                     {{"ms", "millisecond", "milliseconds"}, 1}};
+    if (bytes_is_equal(name, bytes_of_string("M"))) /* often months */
+        return 0;
+    for (size_t i = 0; i < ARRAY_LEN(spellings); i++) {
+        for (size_t k = 0; k < ARRAY_LEN(spellings[i].names) && spellings[i].names[k] != NULL; k++) {
+            size_t end = 0;
+            if (skip(name, &end, spellings[i].names[k]) && end == name.len)
+                return spellings[i].ms;
+        }
+    }
     return 0;
 }
 
@@ -220,7 +237,7 @@ static bool consume_term(struct bytes *text, uint64_t *previous_unit_ms, uint64_
         return false;
     *text = bytes_of(text->data + fraction_end, text->len - fraction_end);
 
-    uint64_t this_unit_ms = find_unit_ms(consume_leading(text, /* of_digits */ false));
+    uint64_t this_unit_ms = find_unit_ms(lines_trim(consume_leading(text, /* of_digits */ false)));
     if (this_unit_ms == 0 || this_unit_ms >= *previous_unit_ms)
         return false;
     *previous_unit_ms = this_unit_ms;
@@ -237,6 +254,7 @@ static bool consume_term(struct bytes *text, uint64_t *previous_unit_ms, uint64_
 bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms)
 {
     uint64_t sum_ms = 0, previous_unit_ms = UINT64_MAX, term_ms;
+    text = lines_trim(text);
     if (text.len == 0)
         return false;
 
@@ -307,7 +325,7 @@ static const char *read_ago(struct bytes duration, uint64_t now_ms, uint64_t *re
 {
     uint64_t ago_ms;
     if (!times_parse_duration(duration, UINT64_MAX, &ago_ms))
-        return "must have a duration after the minus, like -30d or -1h30m; m is minutes, and d the largest unit";
+        return "must have a duration after the minus, like -30d or -1h30m; m is minutes, and there are no months";
     if (ago_ms > now_ms)
         return "is before 1970";
     *ret_ms = now_ms - ago_ms;

@@ -27,8 +27,8 @@ bool times_parse_ms(struct bytes text, uint64_t *ret_ms);
  * before March 1980 or after the year 2285. */
 bool times_may_be_date(uint64_t ms);
 
-/* Accepts "250ms", "2s", "10m", "1h" and "30d", and what Go prints: "24h0m0s", "1.5s". Returns false for anything else,
- * for parts of a millisecond, and if the duration is longer than max_ms. */
+/* Accepts "250ms", "2s", "10m", "1h", "30 days", "2w", "1y" (365 days), and what Go prints: "24h0m0s", "1.5s". Returns
+ * false for anything else, for parts of a millisecond, and if the duration is longer than max_ms. */
 bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms);
 /* Appends a duration in words, without rounding: "6 minutes", "1 day 12 hours". */
 void times_append_duration(uint64_t ms, struct buf *out);

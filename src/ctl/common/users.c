@@ -20,8 +20,6 @@ static const char *find_mistake(struct bytes name)
     for (size_t i = 0; i < name.len; i++)
         if (name.data[i] < ' ')
             return name.data[i] == '\t' ? "has a tab" : "has a control character, or is not in UTF-8";
-    if (name.data[0] == ' ' || name.data[name.len - 1] == ' ')
-        return "begins or ends with a space";
     if (name.len > MESSAGE_FROM_UID_MAX_BYTES)
         return "has over 255 bytes; each name needs a line of its own";
     return NULL;
@@ -37,8 +35,8 @@ static int read_lines(const char *path, json_t *lines)
 
     struct bytes text = buf_bytes(&file);
     for (size_t number = 1; code == CTL_OK && text.len > 0; number++) {
-        struct bytes name = lines_take(&text);
-        if (lines_trim(name).len == 0)
+        struct bytes name = lines_trim(lines_take(&text));
+        if (name.len == 0)
             continue;
         const char *mistake = find_mistake(name);
         if (mistake != NULL)

@@ -13,6 +13,7 @@
 #include "http/request/reply.h"
 #include "sys/clock.h"
 #include "text/times.h"
+#include "text/units.h"
 #include "wire/command.h"
 #include "wire/level.h"
 
@@ -284,8 +285,8 @@ static enum err read_duration(const struct jvalue *body, const char *name, uint6
     bool is_duration =
         value->kind == JVALUE_STRING && times_parse_duration(value->string, RETENTION_AGE_MAX_MS, ret_ms);
     if (!is_duration || *ret_ms == 0)
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'%s' must be a duration like \"30d\" or \"12h\"; m is minutes, and d the largest unit", name);
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a duration like \"30d\" or \"12h\"%s", name,
+                       value->kind == JVALUE_STRING ? units_explain_duration(value->string) : "");
     return OK;
 }
 

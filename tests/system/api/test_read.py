@@ -155,7 +155,7 @@ def test_time_bounds(daemon):
     equal(seqs(client.page(channel, "since=0&limit=1")), [1])
     equal(seqs(client.page(channel, "until=1970-01-01T00:00:00Z")), [])
     equal(seqs(client.page(channel, "since=9999-01-01T00:00:00Z")), [])
-    for bad in ["yesterday", "2020-13-01T00:00:00Z", "-1y", "", "1.5"]:
+    for bad in ["yesterday", "2020-13-01T00:00:00Z", "-1M", "", "1.5"]:
         client.get(f"{path}?since={bad}", expect=400)
 
 

@@ -79,7 +79,7 @@ def test_stray_characters_delete_nothing():
         job = client.post("/v1/messages:delete", body, expect=202).json["id"]
         equal(lethectl(daemon, f"lethectl job wait {job}")[0], 0)
         equal(client.post("/v1/messages:delete", body, expect=202).json["unmatched_from_uids"], [])
-        file.write_text("\n".join(real), encoding="utf-8")
+        file.write_text(" \t\n ".join(real), encoding="utf-8")
         equal(lethectl(daemon, f"lethectl messages delete --from-uids {file} --yes")[0], 0)
         equal(left(client), 1)
 

@@ -176,7 +176,7 @@ def add_lists_of_users(vectors):
         ("valid", "repeated", users + users.rstrip()),
         ("no-verdict", "in-latin-1", users.encode("latin-1")),
         ("no-verdict", "in-utf-16", users.encode("utf-16-le")),
-        ("no-verdict", "with-a-space", users.replace("\n", " \n")),
+        ("valid", "with-a-space", users.replace("\n", " \n")),
         ("valid", "with-an-empty-line", users + "\n"),
         ("no-verdict", "empty", ""),
     ):

@@ -132,7 +132,7 @@ START_TEST(test_values_out_of_range)
     expect_refusal(load_with(NULL, NULL, WORDS("--http-threads=99999999999999999999")), "must be a whole number");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-threads=")), "must be a whole number");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-max-body-bytes=1")), "from 1KiB to 8MiB");
-    expect_refusal(load_with(NULL, NULL, WORDS("--http-max-body-bytes=8MB")), "a size like 8MiB");
+    expect_refusal(load_with(NULL, NULL, WORDS("--http-max-body-bytes=8Mb")), "b can mean bits");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-request-timeout=10")), "a time like 250ms");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-request-timeout=2h")), "from 10ms to 1h");
     expect_refusal(load_with(NULL, NULL, WORDS("--dedup-window=0s")), "from 1h to 365d, not 0s");

@@ -76,8 +76,8 @@ START_TEST(refuses_bad_times)
                                       "2026/01/01T00:00:00Z",
                                       "1969-12-31T23:59:59Z",
                                       "1.5",
-                                      "-1y",
-                                      "-1 h",
+                                      "-1mo",
+                                      "-1 1h",
                                       "--1h",
                                       "1h",
                                       "+5",
@@ -115,8 +115,8 @@ START_TEST(durations)
     ck_assert(times_parse_duration(bytes_of_string("1.5s"), 60000, &ms) && ms == 1500);
     ck_assert(times_parse_duration(bytes_of_string("24h0m0s"), UINT64_MAX, &ms) && ms == 86400000);
     ck_assert(times_parse_duration(bytes_of_string("1m30.25s"), 90250, &ms) && ms == 90250);
-    static const char *const bad[] = {"",    "1m1s",  "1s1s",    "1ms1s", "1s1", "1.s",
-                                      ".5s", "1.5ms", "1.0005s", "6mo",   "1s "};
+    static const char *const bad[] = {"",      "1m1s",    "1s1s", "1ms1s", "1s1",  "1.s", ".5s",
+                                      "1.5ms", "1.0005s", "6mo",  "1M",    "1 1s", " ",   "1,5s"};
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         ck_assert_msg(!times_parse_duration(bytes_of_string(bad[i]), 60000, &ms), "%s", bad[i]);
     ck_assert(!times_parse_duration(bytes_of_string("18446744073709551615d"), UINT64_MAX, &ms));
@@ -231,10 +231,30 @@ START_TEST(a_duration_is_the_sum_of_its_terms_and_is_said_so)
 }
 END_TEST
 
+START_TEST(usual_spellings_have_their_usual_meanings)
+{
+    static const struct spelling {
+        const char *text;
+        uint64_t value;
+    } sizes[] = {{"1GB", 1000000000}, {"1gb", 1000000000},  {"5kB", 5000},       {"512M", 512 << 20},
+                 {"512m", 512 << 20}, {"512Mi", 512 << 20}, {"1.5GiB", 3 << 29}, {" 1.25 KiB ", 1280},
+                 {"0.05KB", 50},      {"0.1K", 102},        {"2T", 2ull << 40},  {"7 B", 7}},
+      lengths[] = {{"1y", 365ull * DAY_MS}, {"2w", 14ull * DAY_MS},        {"30 days", 30ull * DAY_MS},  {"1D", DAY_MS},
+                   {"1h 30min ", 5400000},  {"1 day 12 hours", 129600000}, {"0.5y", 365ull * DAY_MS / 2}};
+    uint64_t value = 0;
+    for (const struct spelling *one = sizes; one < sizes + ARRAY_LEN(sizes); one++)
+        ck_assert_msg(number_parse_size(bytes_of_string(one->text), UINT64_MAX, &value) && value == one->value, "%s",
+                      one->text);
+    for (const struct spelling *one = lengths; one < lengths + ARRAY_LEN(lengths); one++)
+        ck_assert_msg(times_parse_duration(bytes_of_string(one->text), UINT64_MAX, &value) && value == one->value, "%s",
+                      one->text);
+}
+END_TEST
+
 START_TEST(a_size_is_exact_or_refused)
 {
-    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"}, *const unclear[] = {"K", "MB", "Mb", "g",
-                                                                                              ".5MiB"};
+    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"}, *const unclear[] = {".5", "MiBs", "Mb", ",5G",
+                                                                                              ".500MiB"};
     struct rng rng = rng_of(4);
     for (int i = 0; i < DRAWS; i++) {
         char text[64];
@@ -255,5 +275,6 @@ Suite *suite_times(void)
 {
     return UNIT_SUITE("times", 10, reads_times, refuses_bad_times, durations, a_refusal_names_its_cause,
                       every_spelling_of_a_time_means_the_same, a_date_is_never_taken_for_milliseconds,
-                      a_duration_is_the_sum_of_its_terms_and_is_said_so, a_size_is_exact_or_refused);
+                      a_duration_is_the_sum_of_its_terms_and_is_said_so, a_size_is_exact_or_refused,
+                      usual_spellings_have_their_usual_meanings);
 }
