@@ -19,6 +19,7 @@ KNOWN_METADATA = {*KEPT, "attachments", "model_slug"}
 CONVERSATION = {"id", "conversation_id", "title", "create_time", "update_time", "mapping", "current_node"}
 MESSAGE = {"id", "author", "create_time", "content", "metadata", "recipient"}
 TITLE = "title"  # the client_msg_no of the title, which is the root of the tree
+UNNAMED = "unnamed"  # that of a message with the empty id, so that its answers can name it
 
 
 def content_of(out: Output, message: Item) -> Item:
@@ -41,12 +42,23 @@ def content_of(out: Output, message: Item) -> Item:
     }
 
 
+def node_in(item: Item, name: str, nodes: dict[str, Item]) -> str | None:
+    """The node that a member names. A node can have the empty id, which an absent member does not name."""
+    key = text_in(item, name)
+    return key if key in nodes and (key or item.get(name) == "") else None
+
+
+def parent_of(key: str, nodes: dict[str, Item]) -> str | None:
+    parent = node_in(nodes[key], "parent", nodes)
+    return None if parent == key == "" else parent
+
+
 def messages_of(out: Output, conversation: Item, nodes: dict[str, Item]) -> tuple[list[Item], dict[str, str]]:
     """Returns the messages that have content, each after its parent, as arguments of Output.add. Also returns, for each
     node, the number of the nearest such message at or above it."""
     children = collections.defaultdict(list)
-    for key, node in nodes.items():
-        children[text_in(node, "parent") if text_in(node, "parent") in nodes else None].append(key)
+    for key in nodes:
+        children[parent_of(key, nodes)].append(key)
     has_times = any(time_in(node.get("message"), "create_time", 10**6) for node in nodes.values())
     messages, nearest = [], {}
     todo = [(key, TITLE, 0) for key in reversed(children[None])]
@@ -67,7 +79,7 @@ def messages_of(out: Output, conversation: Item, nodes: dict[str, Item]) -> tupl
             messages.append(
                 dict(
                     place=place,
-                    number=key,
+                    number=key or UNNAMED,
                     time_us=time_us,
                     role=text_in(message.get("author"), "role"),
                     parent=parent,
@@ -78,7 +90,7 @@ def messages_of(out: Output, conversation: Item, nodes: dict[str, Item]) -> tupl
                     **content,
                 )
             )
-            parent = out.name(key, limit=NUMBER_MAX)
+            parent = out.name(key or UNNAMED, limit=NUMBER_MAX)
         else:
             out.lost["empty messages; their children take their parent"] += bool(message)
 
@@ -105,7 +117,7 @@ def add_conversation(out: Output, conversation: Item, owner: str) -> None:
     nodes = {key: one for key, one in nodes.items() if isinstance(one.get("message") or {}, dict)}
     if len(nodes) < len(mapping):
         out.fail(f"{len(mapping) - len(nodes)} of its messages are not objects")
-    roots = [key for key, node in nodes.items() if text_in(node, "parent") not in nodes]
+    roots = [key for key in nodes if parent_of(key, nodes) is None]
     if not roots:
         raise Unreadable("it has no first message")
     # Many conversations have a root with the same fixed name.
@@ -128,7 +140,8 @@ def add_conversation(out: Output, conversation: Item, owner: str) -> None:
     for one in messages:
         out.add(channel, sender=owner, edited_us=None, **one)
 
-    chosen = nearest.get(text_in(conversation, "current_node"), TITLE)
+    current = node_in(conversation, "current_node", nodes)
+    chosen = TITLE if current is None else nearest.get(current, TITLE)
     has_branches = len({one["parent"] for one in messages}) < len(messages)
     if has_branches and chosen != TITLE:
         last_us = max((one for one in [time_in(conversation, "update_time", 10**6), *times] if one), default=None)

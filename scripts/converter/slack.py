@@ -112,10 +112,11 @@ def add_messages(out: Output, channel: Channel, messages: Spool, history: Histor
     for entry in messages:
         number, parent, time_us = text_in(entry, "ts"), text_in(entry, "thread_ts"), time_in(entry, "ts", 10**6)
         place, edited_us = time_us or place, time_in(entry.get("edited"), "ts", 10**6)
-        unused_edits.discard(number)
+        if number:
+            unused_edits.discard(number)
         if number and number in history.deleted:
             continue
-        if number in history.edits and history.edits[number][0] > (edited_us or 0):
+        if number and number in history.edits and history.edits[number][0] > (edited_us or 0):
             edited_us, new = history.edits[number]
             out.lost["cards from before an edit"] += bool(entry.get("attachments")) and not new["attachments"]
             entry |= new

@@ -527,6 +527,30 @@ def converted(daemon, kind, export, *flags, expect=0):
     return [json.loads(line) for line in done.stdout.split("\n")[:-1]], done.stderr
 
 
+def test_an_edit_without_an_id_changes_no_message_without_one(daemon):
+    entries = [{"user": "U1", "text": text} for text in ("one", "two")]
+    entries += [{"subtype": "message_changed", "ts": "1460000009.0", "message": {"text": "other"}}]
+    entries += [{"user": "U1", "text": "three", "ts": "1460000010.0"}]
+    export = zip_of({"channels.json": [{"id": "C1", "name": "a"}], "a/2016-04-07.json": entries})
+    lines, _ = converted(daemon, "slack", export)
+    equal([one["payload"]["text"] for one in lines], ["one", "two", "three"])
+
+
+def test_an_empty_id_of_chatgpt_is_not_an_absent_one(daemon):
+    def parents(root, **more):
+        turns = {key: {"parent": "", "message": {"content": key, "create_time": OLD / 1000}} for key in "ab"}
+        talk = {"id": "c", "mapping": {"": root} | turns, **more}
+        lines, _ = converted(daemon, "chatgpt", [talk], "--owner", "ann")
+        return [(one["client_msg_no"].split("-")[0], one["payload"].get("parent")) for one in lines[1:]]
+
+    for root in {}, {"parent": None}, {"parent": ""}:
+        equal(parents(root), [("a", "title"), ("b", "title")])
+    root = {"message": {"content": "first", "create_time": OLD / 1000}}
+    wanted = [("unnamed", "title"), ("a", "unnamed"), ("b", "unnamed")]
+    equal(parents(root), wanted)
+    equal(parents(root, current_node=""), [*wanted, ("choice", "unnamed")])
+
+
 def telegram_chat(kind, *entries, number=303):
     common = {"type": "message", "date_unixtime": "1460000000", "from_id": "user1"}
     return {"messages": [common | {"id": at} | one for at, one in enumerate(entries, 1)], "type": kind, "id": number}
