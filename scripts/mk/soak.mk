@@ -26,7 +26,7 @@ soak-mutants: ## run all mutants
 
 soak-suites: ## run the random tests of units, the API and the clients for longer, and the suites that need more tools
 	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: $(ASAN) -j$(JOBS) sanitized-programs" \
-	    --then "fuzz-live LIVE_SECONDS=60" generated-check move-check "clients-check FULL=1" kubernetes-check \
+	    --then "fuzz-live LIVE_SECONDS=60" generated-check "move-check FULL=1" "clients-check FULL=1" kubernetes-check \
 	       "prosody-check $(SOAK_SEED) FULL=1" "prosody-histories $(SOAK_SEED) SEEDS=20" \
 	       "ops-check FULL=1" "recovery-check FULL=1" \
 	    -- "fuzz-api REQUESTS=100000 $(SOAK_SEED)" "nice: unit ROUNDS=3"

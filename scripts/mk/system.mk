@@ -34,8 +34,8 @@ recovery-check: all $(BUILD)/tools/hosts.so ## follow the guides for backups, re
 
 .PHONY: move-check
 move-check: PYTHON := $(or $(wildcard /usr/bin/python3),$(PYTHON))
-move-check: all ## move running chats as docs/guides/move.md says; skipped without PostgreSQL (T=name)
-	$(Q)$(RUN_SUITE).system.move.run $(T)
+move-check: all ## move running chats as docs/guides/move.md says; skipped without PostgreSQL (T=name FULL=1)
+	$(Q)FULL=$(FULL) $(RUN_SUITE).system.move.run $(T)
 
 .PHONY: files-check
 files-check: all ## test the sealed files of both clients (T=name)

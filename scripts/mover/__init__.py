@@ -6,6 +6,7 @@
     rooms      moves, mends and compares one room
     survey     the differences between a room and its channel
     database   PostgreSQL
+    dependents what else in PostgreSQL needs the table of messages
     channels   Lethe
     report     findings and progress
 

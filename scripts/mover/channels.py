@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Lethe: sends rows as messages. The id of a row is the `client_msg_no` of its message."""
+import base64
 import json
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
+from urllib.parse import quote
 
 from lethe import Client, Invalid, JsonNumber
-from lethe.parameters import path_of
-from lethe.payloads import payload_members
 
 from .database import Row
 from .report import Refusal
@@ -72,11 +72,14 @@ class Channels:
         members: Members = {"client_msg_no": row.id, "from_uid": row.sender, "timestamp": row.sent_at}
         if row.edited_at is not None:
             members |= {"version": 2, "edited_at": row.edited_at}
-        return members | payload_members(self.payload_of(row))
+        payload = self.payload_of(row)
+        text = base64.b64encode(payload).decode() if isinstance(payload, bytes) else payload
+        return members | {"payload": text, "payload_encoding": self.encoding}
 
     def _post(self, channel: str, messages: list[Members], dry_run: bool) -> list[Members]:
         """Returns a result for each message. Waits a little if the newest ones are still in Lethe's future."""
-        path, query = path_of(channel) + "/messages:batch", {"dry_run": dry_run or None}
+        kind, _, name = channel.partition("/")
+        path, query = f"/v1/channels/{kind}/{quote(name, safe='')}/messages:batch", {"dry_run": dry_run or None}
         body = JsonText('{"messages":[' + ",".join(map(json_of, messages)) + "]}")
         deadline = time.time() + CLOCK_LEAD_SECONDS
         while True:
@@ -106,10 +109,19 @@ class Channels:
             if result["status"] >= 300:
                 yield row, result["title" if result["code"] in ("timestamp_in_future", "too_large") else "detail"]
 
-    def append(self, channel: str, position: Members, rows: Iterable[Row], old_channel: str | None) -> Iterator[Row]:
+    def _import(self, channel: str, messages: list[Members], last_seq: int) -> list[Members]:
+        """With its seq, a message that has the id of a deleted one is not taken for a retry of that."""
+        if last_seq > 0:
+            numbered = [message | {"message_seq": seq} for seq, message in enumerate(messages, last_seq + 1)]
+            results = self._post(channel, numbered, dry_run=False)
+            if results[0].get("code") != "seq_skipped":  # after a restore, only Lethe knows the next seq
+                return results
+        return self._post(channel, messages, dry_run=False)
+
+    def append(self, channel: str, state: Members, rows: Iterable[Row], old_channel: str | None) -> Iterator[Row]:
         """Imports rows after the end of a channel. Yields those that Lethe has left out, as erased or blocked.
 
-        position: the import position of the channel.
+        state: that of the channel.
         old_channel: where they have been before, so that an erasure of that channel covers them too.
         """
         origin: Members = {}
@@ -117,23 +129,28 @@ class Channels:
             kind, _, name = old_channel.partition("/")
             origin = {"original_channel_type": int(kind), "original_channel_id": name, "recovered": True}
 
+        position, last_seq = state["import_position"], state["last_seq"]
         for batch in batches_of(rows):
             messages = []
             for row in batch:
                 count = position["count"] + 1 if row.sent_at == position["timestamp"] else 1
                 position = {"timestamp": row.sent_at, "count": count}
                 messages.append(self._members_of(row) | origin | {"import_position": position})
-            for row, result in zip(batch, self._post(channel, messages, dry_run=False)):
+            for row, result in zip(batch, self._import(channel, messages, last_seq)):
                 if result["status"] >= 300:
                     raise Refusal(f"Lethe refuses message {row.id}: {result['detail']}")
                 if result.get("is_deleted"):
                     yield row
+            last_seq = last_seq and self.state(channel)["last_seq"]
 
     def check_retention(self, channel: str) -> None:
         if sources := self.client.retention(channel)["in_force"]["sources"]:
             rules = sorted({f"the rule {one['rule']}" if "rule" in one else "a limit of its own" for one in sources})
             raise Refusal(f"messages in {channel} would expire under {' and '.join(rules)}: set that after the move")
 
-    def check_unused(self, channel: str) -> None:
-        if self.state(channel)["last_seq"] > 0:
+    def check_free(self, channel: str, first_time: Callable[[], int | None]) -> int:
+        """Returns the last seq. A room can return to a name whose messages are all deleted, and older than its own."""
+        state = self.state(channel)
+        if state["last_seq"] > 0 and (state["message_count"] > 0 or (first_time() or 0) <= state["last_timestamp"]):
             raise Refusal(f"the channel {channel} has been used before: choose another name")
+        return int(state["last_seq"])

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from .channels import Channels, batches_of
 from .database import Database, Room, Row
-from .report import Findings, Progress, Refusal
+from .report import Findings, Progress
 from .survey import Survey
 
 
@@ -15,6 +15,8 @@ def fault_of(row: Row) -> str | None:
         return f"{next(name for name in ('id', 'sender', 'body') if getattr(row, name) is None)} is NULL"
     if row.sent_at is None:
         return "sent_at is NULL or infinite"
+    if not row.has_possible_edit:
+        return "edited_at is infinite, or not after sent_at (for no edit, make it NULL)"
     return None if row.has_own_position else "position is NULL, or the same as that of another message"
 
 
@@ -49,10 +51,10 @@ class Checks:
 
     def of(self, room: Room) -> list[str]:
         """Returns the reasons for which the room cannot move."""
-        if room.channel is None:
-            raise Refusal("lethe_channel() returns NULL")
+        assert room.channel is not None
         if not room.owns_channel:
-            self.channels.check_unused(room.channel)
+            with self.database.transaction():
+                self.channels.check_free(room.channel, lambda: self.database.first_time(room.name))
         self.channels.check_retention(room.channel)
 
         findings = Findings()

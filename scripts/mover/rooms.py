@@ -39,18 +39,20 @@ class Rooms:
         self.survey.read_messages(self._counted(self.client.history(channel), share / 2) if state["last_seq"] else ())
         return self.survey.compare(state, copy_after)
 
-    def _claim(self, room: Room, new_channel: str | None) -> None:
+    def _claim(self, room: Room) -> None:
         """Records, before the first message is sent, that the channel is the room's and that a copy begins."""
         with self.database.transaction():
             state = self.database.lock(room.name)
             if state.store == "lethe":
                 raise Refusal("it is finished, so only Lethe has its new messages")
 
-            channel = new_channel or state.channel or room.channel
+            channel = (state.channel or room.channel) if room.owns_channel else room.channel
             assert channel is not None
             if channel != state.channel:
-                self.channels.check_unused(channel)
-                state = self._leave_channel(room.name, state)._replace(channel=channel, copy_after=0)
+                last_seq = self.channels.check_free(channel, lambda: self.database.first_time(room.name))
+                if channel in state.old_channels:
+                    raise Refusal(f"the channel {channel} has been used before: choose another name")
+                state = self._leave_channel(room.name, state)._replace(channel=channel, copy_after=last_seq)
             else:
                 last_seq = self.channels.state(channel)["last_seq"]
                 self.database.forget_seqs(room.name, after=last_seq)  # Lethe has lost them, and may use them again
@@ -87,13 +89,13 @@ class Rooms:
 
         if Kind.BEHIND in kinds and not kinds & NEED_NEW_CHANNEL:
             rows = (row for row, _, _ in self._rows_with(Kind.BEHIND, room, share=0.5))
-            position = self.channel_state["import_position"]
-            for row in self.channels.append(channel, position, rows, old_channels[0] if old_channels else None):
+            old_channel = old_channels[0] if old_channels else None
+            for row in self.channels.append(channel, self.channel_state, rows, old_channel):
                 self.database.save_seqs(room, [(str(row.id), LEFT_OUT)])
 
-    def move(self, room: Room, store: str, new_channel: str | None = None) -> list[str]:
+    def move(self, room: Room, store: str) -> list[str]:
         """Makes the channel equal to the room, and then gives the room this store. Otherwise it is left in postgres."""
-        self._claim(room, new_channel)
+        self._claim(room)
         with self.database.transaction():
             state = self.database.lock(room.name)
             if state.store != "postgres" or state.channel is None or state.copy_after is None:
@@ -118,6 +120,24 @@ class Rooms:
                     self.client.delete_range(old_channel, 1, end, clamp=True, reason=REASON)
             self.database.save(room.name, State(store, state.channel, None, [], []))
             return []
+
+    def forget(self, room: Room, own_name: str | None) -> bool:
+        """Removes a room from the tables of the move if neither store has a message of it. They must not keep the name
+        of someone who was erased, or hold a channel for a room that is gone. Returns whether it has done so.
+
+        own_name: the channel that the room would get if it returned.
+        """
+        with self.database.transaction():
+            state = self.database.lock(room.name)
+            if state.store == "lethe" or state.old_channels or not self.database.is_empty(room.name):
+                return False
+            if state.channel is not None:
+                channel = self.channels.state(state.channel)
+                is_chosen = own_name not in (None, state.channel) and channel["last_seq"] > 0  # with --channel
+                if channel["message_count"] > 0 or is_chosen:
+                    return False
+            self.database.forget(room.name)
+            return True
 
     def compare(self, room: Room) -> list[str]:
         assert room.channel is not None

@@ -7,13 +7,13 @@ senders and texts, it has hashes with a key that only this process knows.
 import decimal
 import enum
 import hashlib
+import json
 import os
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from lethe import JsonNumber, Message
-from lethe.payloads import from_json
 
 from .channels import Members
 from .database import Row
@@ -21,6 +21,7 @@ from .report import Findings
 
 KEY = os.urandom(16)
 EXACT = decimal.Context(prec=decimal.MAX_PREC, Emax=decimal.MAX_EMAX, Emin=decimal.MIN_EMIN, traps=[])
+DECODER = json.JSONDecoder(parse_float=JsonNumber, parse_int=JsonNumber)
 LEFT_OUT = 0  # in lethe_seqs, the seq of a message that Lethe has left out
 
 TABLES = """
@@ -33,16 +34,23 @@ CREATE INDEX messages_by_id ON messages (id, seq);
 CREATE INDEX differences_by_id ON differences (id);
 """
 # The copy of a row is the first message with its id. A saved seq that another message has says nothing about the row.
+# A row that is newer than all that the channel has ever had has no copy: if its id is known, it was sent again.
+# The last column is the latest time that the message with the saved seq can have had.
 PAIRS = """
 SELECT r.id, r.position, r.time, s.seq, m.seq, m.version, r.time = m.time AND r.sender = m.sender,
-       m.content IS NULL OR r.content = m.content
+       m.content IS NULL OR r.content = m.content,
+       CASE WHEN m.seq IS NULL THEN coalesce((SELECT time FROM messages WHERE seq > s.seq ORDER BY seq), :last_time) END
 FROM rows r LEFT JOIN seqs s ON s.id = r.id AND NOT EXISTS (SELECT 1 FROM messages WHERE seq = s.seq AND id <> r.id)
-LEFT JOIN messages m ON m.seq = (SELECT min(seq) FROM messages WHERE id = r.id) ORDER BY r.position
+LEFT JOIN messages m ON m.seq = (SELECT min(seq) FROM messages WHERE id = r.id) AND coalesce(r.time, 0) <= :last_time
+ORDER BY r.position
 """
-EXTRA_MESSAGES = """
+OLD_IDS = "SELECT id FROM rows WHERE id IS NOT NULL AND coalesce(time, 0) <= :last_time"
+EXTRA_MESSAGES = f"""
 SELECT m.id, m.seq, m.time, m.seq IS s.seq FROM messages m LEFT JOIN seqs s ON s.id = m.id
-WHERE m.content IS NOT NULL AND (
-    m.id NOT IN (SELECT id FROM rows WHERE id IS NOT NULL) OR m.seq > (SELECT min(seq) FROM messages WHERE id = m.id))
+WHERE m.content IS NOT NULL AND (m.id NOT IN ({OLD_IDS}) OR m.seq > (SELECT min(seq) FROM messages WHERE id = m.id))
+"""
+LAST_COPIED = """
+SELECT coalesce(max(position), 0) FROM rows WHERE id IN (SELECT id FROM messages) AND coalesce(time, 0) <= :last_time
 """
 
 
@@ -103,7 +111,7 @@ class Survey:
     def _hash_of_body(self, body: str | bytes | None) -> bytes:
         if body is None:
             return hash_of()
-        return content_hash(self.encoding, from_json(body) if self.encoding == "json" else body)
+        return content_hash(self.encoding, DECODER.decode(str(body)) if self.encoding == "json" else body)
 
     def read_rows(self, rows: Iterable[Row]) -> int:
         """Returns their number."""
@@ -140,10 +148,12 @@ class Survey:
         return (one for (one,) in self.db.execute("SELECT id FROM rows LEFT JOIN seqs USING (id) WHERE seq IS NULL"))
 
     def _differences(self, channel: Members, copy_after: int | None) -> Iterator[tuple[Kind, str, int, int]]:
-        query = "SELECT coalesce(max(position), 0) FROM rows WHERE id IN (SELECT id FROM messages)"
-        (last_copied,), previous_seq = self.db.execute(query).fetchone(), 0
-        for key, position, time, saved_seq, seq, version, has_header, has_content in self.db.execute(PAIRS):
-            if seq is None and saved_seq is not None and (saved_seq == LEFT_OUT or was_used(channel, saved_seq)):
+        values = {"last_time": channel["last_timestamp"]}
+        (last_copied,), previous_seq = self.db.execute(LAST_COPIED, values).fetchone(), 0
+        pairs = self.db.execute(PAIRS, values)
+        for key, position, time, saved_seq, seq, version, has_header, has_content, saved_until in pairs:
+            was_copied = seq is None and saved_seq is not None and (time or 0) <= saved_until
+            if (seq is None and saved_seq == LEFT_OUT) or (was_copied and was_used(channel, saved_seq)):
                 yield Kind.DELETED, key, 0, 0
             elif seq is None:
                 can_append = position > last_copied and (time or 0) >= channel["last_timestamp"]
@@ -155,7 +165,7 @@ class Survey:
                 previous_seq = seq
 
         imported_until = channel["import_position"]["timestamp"]
-        for key, seq, time, has_saved_seq in self.db.execute(EXTRA_MESSAGES):
+        for key, seq, time, has_saved_seq in self.db.execute(EXTRA_MESSAGES, values):
             is_from_broken_copy = copy_after is not None and seq > copy_after and time <= imported_until
             yield Kind.STALE if has_saved_seq or is_from_broken_copy else Kind.FOREIGN, key, seq, 0
 

@@ -4,9 +4,11 @@ import concurrent.futures
 import contextlib
 import os
 import signal
+import tempfile
+import uuid
 from typing import Any
 
-from tests.lib import PATIENCE, Daemon, background, check, equal, free_port, wait_until
+from tests.lib import LETHECTL, LETHED, PATIENCE, Daemon, background, check, equal, free_port, run, wait_until
 
 from .chat import DROP, FINISHED, MOVER, Chat, OtherChat, lethe, psycopg
 
@@ -30,10 +32,17 @@ def add_row(chat, room, sender="ann", time="now"):
 
 
 def check_refused(chat, *texts, code=1, **environment):
-    """The refusal comes before any room is locked, which would give it a row, and has no text of a message."""
+    """The refusal comes before the room is locked, which would give it a row, and has no text of a message. All rooms
+    that are not named move, unless the command cannot go on. Their rows are removed again."""
     before = chat.in_lethe()
-    check("sécret" not in chat.mover("move", code=code, says=texts, **environment))
-    equal((chat.stores(), chat.in_lethe()), ({}, before))
+    said = chat.mover("move", code=code, says=texts, **environment)
+    check("sécret" not in said)
+    rooms = {room for (room,) in chat.admin.execute("SELECT room FROM messages")}
+    others = {room for room in rooms if code == 1 and f"room {room}: " not in said}
+    equal(chat.stores(), dict.fromkeys(others, "both"))
+    equal({room: found for room, found in chat.in_lethe().items() if room not in others}, before)
+    for room in others:
+        chat.do("delete_room", room)
 
 
 @contextlib.contextmanager
@@ -63,7 +72,7 @@ def test_bad_rows_are_named_before_a_room_is_locked(servers):
     with small_chat(servers, range(len(changes) + 1)) as chat:
         for room, change in enumerate(changes, 1):
             chat.sql(f"UPDATE messages SET {change} WHERE id = {3 * room + 2}")
-        check_refused(chat, f"{len(changes)} rooms cannot move")
+        check_refused(chat, f"moved 1 room, {len(changes)} failed")
         for room, (line, text) in enumerate(zip(chat.mover("check", code=1).splitlines(), changes.values()), 1):
             check(line.startswith(f"room {room}: ") and text in line and line.endswith(f"id {3 * room + 2}"), line)
 
@@ -89,13 +98,12 @@ def test_bad_views_are_refused(servers):
         ({"id": "id / 2"}, 1, "more than one row has this id: id 1"),
         ({"body": "(repeat('[', id::int * 30) || repeat(']', id::int * 30))::json"}, 1, "Lethe would refuse it"),
         ({"body": "'\"\\ud83c\"'::json"}, 1, "Lethe would refuse it"),
-        ({"room": "nullif(room, 2)"}, 3, "room is NULL"),
         ({"body": "id"}, 3, "body of lethe_messages is bigint"),
         ({"sent_at": "sent_at::timestamp"}, 3, "AT TIME ZONE"),
         ({"position": None}, 3, "lacks these columns: position"),
         ({"editedat": "edited_at"}, 3, "would not move, so put them into body: editedat"),
     ]
-    with small_chat(servers) as chat:
+    with small_chat(servers, (1,)) as chat:
         for change, code, text in cases:
             selected = ", ".join(f"{value} AS {name}" for name, value in (columns | change).items() if value)
             chat.sql(f"DROP VIEW lethe_messages; CREATE VIEW lethe_messages AS SELECT {selected} FROM messages")
@@ -222,7 +230,7 @@ def test_compare_finds_each_difference_and_the_guide_mends_it(servers):
         add_row(chat, 8, time="2020-01-02")
         chat.sql("UPDATE messages SET sender = 'eve' WHERE id = 26")
         chat.sql("UPDATE messages SET sent_at = sent_at + '1ms' WHERE id = 29")
-        chat.sql("UPDATE messages SET sent_at = '2020-01-04' WHERE id = 32")
+        chat.sql("UPDATE messages SET sent_at = '2020-01-01 12:00' WHERE id = 33")
         wanted = [
             "room 1: other content: id 2",
             "room 2: other content: id 5",
@@ -234,7 +242,7 @@ def test_compare_finds_each_difference_and_the_guide_mends_it(servers):
             "room 8: missing in Lethe: id 38",
             "room 9: other sender or time: id 26",
             "room 10: other sender or time: id 29",
-            "room 11: other sender or time: id 32",
+            "room 11: other sender or time: id 33",
             "room 11: out of order: id 32",
         ]
         equal(chat.mover("compare", code=1, says=["11 rooms with differences; 3 messages"]).splitlines()[:-1], wanted)
@@ -300,7 +308,7 @@ def test_an_erased_person_stays_out(servers):
         chat.lethe.erase("ann", prefix=f"{chat.type}/")
         chat.mover("compare", code=1, says=["room 1: deleted or erased only in Lethe: id 1, id 3"])
         chat.mover("back")
-        chat.mover("move", code=1, says=["an erasure covers", "id 1, id 3", "id 4, id 6", "none was moved"])
+        chat.mover("move", code=1, says=["an erasure covers", "id 1, id 3", "id 4, id 6", "moved 0 rooms"])
 
         chat.sql("DELETE FROM messages WHERE sender = 'ann'")
         chat.mover("move", says=["2 in both"])
@@ -336,6 +344,21 @@ def test_rooms_outlive_an_outage_and_a_loss_of_lethe(servers):
             chat.mover("compare", says=["6 messages equal"], LETHE_SERVER=empty.address)
         # With its old seq, a repeated delete of message 1 would remove message 2.
         equal(chat.sql("SELECT id, seq FROM lethe_seqs WHERE room = 1 ORDER BY id"), [(2, 1), (3, 2), (7, 3)])
+
+
+def test_a_restored_cluster_gets_what_its_backup_lacks(servers: Any) -> None:
+    with small_chat(servers, (1,), is_moved=True) as chat, contextlib.ExitStack() as stack:
+        backup = os.path.join(stack.enter_context(tempfile.TemporaryDirectory()), "backup")
+        run([LETHECTL, "backup", "--file", backup, "--server", servers.node.address])
+        chat.do("send", 1, "ann", "after the backup")
+        chat.mover("back")
+        restored = Daemon()
+        run([LETHED, "restore", "--from", backup, "--data-dir", restored.data_dir, "--yes"])
+        address = chat.environment["LETHE_SERVER"] = stack.enter_context(restored).address
+        chat.lethe = stack.enter_context(lethe.Client(address))
+        chat.mover("setup")
+        chat.mover("move")
+        equal(chat.check_equal(), 4)
 
 
 def test_another_cluster_is_refused(servers):
@@ -398,22 +421,23 @@ def test_the_application_needs_no_table_after_the_finish(servers: Any) -> None:
     with small_chat(servers, is_moved=True) as chat:
         in_both = chat.do("send", 1, "cy", "in both")
         chat.mover("finish", "--yes")
-        code: dict[str, Any] = {}
+        code: dict[str, Any] = {"once": chat.application["once"]}
         exec(FINISHED, code)
         room = chat.lethe, chat.channel(1)
-        before_the_drop = code["send"](chat.db, *room, "cy", "before")
+        before_the_drop = code["send"](chat.db, *room, "cy", "before", uuid.uuid4())
         chat.mover("compare")
         chat.sql(DROP)
         equal(chat.sql("SELECT to_regclass('lethe_seqs'), to_regclass('messages')"), [(None, None)])
 
-        after_the_drop = code["send"](chat.db, *room, "cy", "after")
+        after_the_drop = code["send"](chat.db, *room, "cy", "after", repeated := uuid.uuid4())
+        equal(code["send"](chat.db, *room, "cy", "after", repeated), after_the_drop)
         for key, body in {2: "sécret", in_both: "in both", before_the_drop: "before", after_the_drop: "after"}.items():
             equal(code["read"](*room, key)["payload"], body)
             for text in "once", "twice":
                 code["edit"](*room, key, text)
                 equal(code["read"](*room, key)["payload"], text)
             code["delete"](*room, key)
-        equal([(one[0], one[3]) for one in chat.in_lethe()[1]], [("1", "sécret"), ("3", "sécret")])
+        equal([(one[0], one[3]) for one in chat.in_lethe()[chat.channel(1)]], [("1", "sécret"), ("3", "sécret")])
 
 
 # ---- locks ---------------------------------------------------------------------------------------

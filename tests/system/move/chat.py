@@ -22,18 +22,24 @@ except ImportError:
     psycopg = lethe = None
 
 MOVER = os.path.join(ROOT, "scripts", "move-rooms")
-TABLE, VIEW, DROP = blocks_of("move.md", "sql")
-APPLICATION, ANSWERS, FINISHED = blocks_of("move.md", "python")
+TABLE, VIEW, SENDS, DROP, KEY_ANEW = blocks_of("move.md", "sql")
+APPLICATION, ANSWERS, FINISHED, REACTIONS = blocks_of("move.md", "python")
 numbers = itertools.count()
 
 
+def programs_of_postgresql(is_newest):
+    root = os.path.join(os.environ.get("SERVERS", f"{ROOT}/build/servers"), "postgresql-newest") if is_newest else ""
+    if folders := glob.glob(f"{glob.escape(root)}/usr/lib/postgresql/*/bin"):
+        return max(folders)
+    raise MissingTool("no PostgreSQL: run scripts/install-deps postgresql postgresql-newest")
+
+
 @contextlib.contextmanager
-def servers():
+def servers(programs):
     """Yields the ports of a new PostgreSQL, and of a PgBouncer in front of it that pools transactions."""
-    programs = max(glob.glob("/usr/lib/postgresql/*/bin"), default=None)
     pooler = shutil.which("pgbouncer", path=os.environ["PATH"] + ":/usr/sbin")
-    if None in (programs, pooler, psycopg):
-        raise MissingTool("no PostgreSQL, PgBouncer or psycopg: run scripts/install-deps postgresql")
+    if None in (pooler, psycopg):
+        raise MissingTool("no PgBouncer or psycopg: run scripts/install-deps postgresql")
 
     with tempfile.TemporaryDirectory(prefix="lethe-postgresql-") as folder:
         as_user, port, pooled_port = [], str(free_port()), str(free_port())
@@ -54,6 +60,7 @@ def servers():
             return run(words, may_fail=True)[0] == 0
 
         server = [f"{programs}/postgres", "-D", folder, "-k", "", "-h", "127.0.0.1", "-p", port, "-F"]
+        server += ["--wal_level=logical", "--wal_retrieve_retry_interval=100ms"]
         with background([*as_user, *server], cwd="/") as process, contextlib.ExitStack() as stack:
             stack.callback(process.send_signal, signal.SIGINT)  # after SIGTERM, it would wait for its clients
             wait_until(lambda: is_ready(port), PATIENCE, "PostgreSQL")
@@ -72,7 +79,7 @@ def connect(port, database, user="chat"):
 class Chat(contextlib.ExitStack):
     """A new database with the guide's table, for a `with` block. Its channels have a type of their own."""
 
-    SCHEMA = TABLE + VIEW
+    SCHEMA = TABLE + VIEW + SENDS
     CODE = APPLICATION + ANSWERS
     # Ids and times have different orders, and many messages share a time. Some have no sender, or are deleted.
     FILL = r"""
@@ -169,7 +176,8 @@ class OtherChat(Chat):
         SELECT thread AS room, key AS id, rank() OVER (PARTITION BY thread ORDER BY created, number) AS position,
                coalesce(name, 'gone') AS sender, created AT TIME ZONE 'UTC' AS sent_at, content AS body
         FROM posts LEFT JOIN users ON users.id = author;
-        CREATE FUNCTION lethe_channel(uuid) RETURNS text LANGUAGE sql AS $$ SELECT '2/room-' || $1 $$"""
+        CREATE FUNCTION lethe_channel(uuid) RETURNS text LANGUAGE sql AS $$ SELECT '2/room-' || $1 $$;"""
+    SCHEMA += SENDS.replace("bigint", "uuid").replace("nextval('messages_id_seq')", "gen_random_uuid()")
     FILL = r"""
         INSERT INTO posts (thread, author, created, content)
         SELECT md5((CASE WHEN n <= {rooms} THEN n - 1 ELSE floor({rooms} * random() ^ 2) END)::text)::uuid,
@@ -181,13 +189,15 @@ class OtherChat(Chat):
                         floor(extract(epoch FROM created) * 1000)::bigint, content
                  FROM posts ORDER BY thread, created, number"""
     CHANGES = {
-        "SELECT nextval('messages_id_seq')": "SELECT gen_random_uuid()",
+        "messages SET sent_at = to_timestamp(%s / 1000.0) WHERE id": (
+            "posts SET created = to_timestamp(%s / 1000.0) AT TIME ZONE 'UTC' WHERE key"
+        ),
         "messages (id, room, sender, body, sent_at) VALUES (%s, %s, %s, %s, clock_timestamp())": (
             "posts (key, thread, author, content, created) "
             "VALUES (%s, %s, (SELECT id FROM users WHERE name = %s), %s, clock_timestamp() AT TIME ZONE 'UTC')"
         ),
         "FROM sent_at": "FROM created",
-        "messages SET body = %s, edited_at = now() WHERE id": "posts SET content = %s WHERE key",
+        "messages SET body = %s, edited_at = clock_timestamp() WHERE id": "posts SET content = %s WHERE key",
         "UPDATE messages SET deleted_at = now() WHERE id": "DELETE FROM posts WHERE key",
         "sender, body]": "sender, json.dumps(body)]",
         "[body, ": "[json.dumps(body), ",

@@ -76,11 +76,12 @@ def kill_after_a_copy(chat, moved_count):
             os.killpg(mover.pid, signal.SIGKILL)
 
 
-def move_beside_traffic(chat):
+def move_beside_traffic(chat, rooms=ROOMS):
     chat.mover("setup")
     with traffic(chat) as writers:
-        kill_after_a_copy(chat, ROOMS // 20)
-        chat.mover("move", says=[f"0 failed; rooms: 0 in postgres, {ROOMS:,} in both", " left\n"])
+        kill_after_a_copy(chat, rooms // 20)
+        progress = [" left\n"] * (rooms == ROOMS)  # it is shown after ten seconds
+        chat.mover("move", says=[f"0 failed; rooms: 0 in postgres, {rooms:,} in both", *progress])
         chat.mover("compare", says=["0 rooms with differences"])
     equal(set(chat.stores().values()), {"both"})
     return (
@@ -89,13 +90,19 @@ def move_beside_traffic(chat):
     )
 
 
-def test_large_chat_of_the_guide(servers):
+def test_chat_of_the_guide_beside_traffic(servers):
+    with Chat(servers.ports, [servers.node], is_pooled=True) as chat:
+        chat.fill(ROOMS // 10, MESSAGES // 40)
+        return move_beside_traffic(chat, ROOMS // 10)
+
+
+def test_large_chat_of_the_guide_nightly(servers):
     with TemporaryCluster() as cluster, Chat(servers.ports, cluster.nodes) as chat:
         chat.fill(ROOMS, MESSAGES)
         return move_beside_traffic(chat)
 
 
-def test_large_chat_with_uuids_pgbouncer_latin1_and_row_security(servers):
+def test_large_chat_with_uuids_pgbouncer_latin1_and_row_security_nightly(servers):
     with TemporaryCluster() as cluster, OtherChat(servers.ports, cluster.nodes, "LATIN1", is_pooled=True) as chat:
         chat.fill(ROOMS, MESSAGES)
         chat.mover("setup")
@@ -125,7 +132,7 @@ def cost_of(chat, *words):
     return ended[2].ru_utime + ended[2].ru_stime, peak / 1024, time.monotonic() - began
 
 
-def test_cost_of_ten_times_the_messages(servers):
+def test_cost_of_ten_times_the_messages_nightly(servers):
     """Only the memory is checked: a ratio of times depends on what else the machine does."""
     lines = []
     for rooms in ((ROOMS // 10, ROOMS), (1, 1)):

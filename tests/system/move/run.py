@@ -1,20 +1,30 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests scripts/move-rooms and docs/guides/move.md with a real PostgreSQL. cases.py has small chats, and figures.py
-large ones, whose tests have `large` or `cost` in their names."""
+"""Tests scripts/move-rooms and docs/guides/move.md with a real PostgreSQL. cases.py and schemas.py have small chats,
+and figures.py large ones. The tests of schemas.py run again with the newest PostgreSQL, and with FULL=1 also
+those of cases.py."""
 import contextlib
+import functools
+import os
 import sys
 import types
 
 from tests.lib import Daemon, Runner, tests_in
 
-from . import cases, chat, figures
+from . import cases, chat, figures, schemas
 
 
 @contextlib.contextmanager
-def servers():
-    with chat.servers() as ports, Daemon() as node:
-        yield types.SimpleNamespace(ports=ports, node=node)
+def servers(is_newest):
+    programs = chat.programs_of_postgresql(is_newest)
+    with chat.servers(programs) as ports, Daemon() as node:
+        yield types.SimpleNamespace(ports=ports, node=node, programs=programs)
 
 
 if __name__ == "__main__":
-    sys.exit(Runner(sys.argv[1:]).run_all(tests_in(vars(cases)) | tests_in(vars(figures)), servers).finish())
+    runner = Runner(sys.argv[1:])
+    tests = tests_in(vars(cases)) | tests_in(vars(schemas)) | tests_in(vars(figures))
+    runner.run_all(tests, functools.partial(servers, False))
+    tests = tests_in(vars(schemas), "newest/") | (
+        tests_in(vars(cases), "newest/") if os.environ.get("FULL") == "1" else {}
+    )
+    sys.exit(runner.run_all(tests, functools.partial(servers, True)).finish())
