@@ -3,6 +3,7 @@
  * (message_input.h). */
 #include "http/messages/message_input.h"
 
+#include <stdio.h>
 #include <inttypes.h>
 #include <string.h>
 
@@ -17,6 +18,7 @@
 #include "sys/random.h"
 #include "text/number.h"
 #include "text/times.h"
+#include "text/units.h"
 #include "text/words.h"
 #include "wire/level.h"
 
@@ -189,9 +191,13 @@ static uint32_t parse_seconds(struct bytes text, uint32_t max)
 static enum err parse_ttl(struct request *req, struct message_input *item, struct bytes text)
 {
     item->message.expire_s = parse_seconds(text, UINT32_MAX);
-    if (item->message.expire_s == 0)
-        return fail_must_be(req, item, "ttl", "1 to 4294967295 whole seconds, as a number or a duration like \"24h\"");
-    return OK;
+    if (item->message.expire_s != 0)
+        return OK;
+
+    char form[160];
+    snprintf(form, sizeof(form), "1 to 4294967295 whole seconds, as a number or a duration like \"24h\"%s",
+             units_explain_duration(text));
+    return fail_must_be(req, item, "ttl", form);
 }
 
 static enum err check_level(const struct request *req, struct why *why)
