@@ -124,7 +124,8 @@ def main() -> None:
     with Nodes("--dedup-window=1h") as nodes, lethe.Client(nodes.servers()) as client:
         print_setup()
         step("storing")
-        fill_long_ago(nodes, client, dict.fromkeys(old, 2 * NEWEST) | {"2/long": options.messages})
+        fill_long_ago(nodes, client, dict.fromkeys(old, 2 * NEWEST))
+        fill(client, "2/long", options.messages)
         nodes.flush()
         for room in new:
             fill(client, room, 2 * NEWEST)
