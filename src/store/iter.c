@@ -4,6 +4,7 @@
  * Adjacent deleted ranges are merged into one row. RocksDB keeps the removed rows for a while, and is slow to step
  * over them, so the iterators jump over long deleted ranges. The *known range* is one that the caller has announced
  * for this purpose (store_iter_expect_deleted_range). */
+#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -687,10 +688,25 @@ void store_iter_skip_damaged(struct store_iter *iter)
     iter->skips_damaged = true;
 }
 
+/* A long scan lets other threads run about every 100 microseconds. A send passes through several threads, and each
+ * would otherwise wait for the end of the scan's time slice. */
+static void give_way(const struct row_message *message)
+{
+    enum { ROW_COST_BYTES = 256, TURN_BYTES = 32 * 1024 };
+    static _Thread_local size_t bytes;
+    bytes += ROW_COST_BYTES + message->body.payload.len;
+    if (bytes >= TURN_BYTES) {
+        bytes = 0;
+        (void)sched_yield();
+    }
+}
+
 bool store_iter_next(struct store_iter *iter)
 {
     while (iter->err == OK && !iter->has_ended) {
         bool has_row = iter->kind == KIND_ENTRIES ? next_entry(iter) : next_row(iter);
+        if (has_row && iter->kind == KIND_MESSAGES && engine_spares_cache(STORE_MESSAGES))
+            give_way(&iter->row.message);
         if (has_row)
             return true;
 

@@ -106,7 +106,7 @@ static bool must_pause(struct request *req, request_handler *next)
         struct why why;
         reply_problem(req, why_set(&why, ERR_STOPPING, "the server is stopping"), &why);
     } else if (!request_lacks_memory(req)) {
-        (void)sched_yield(); /* a send passes several threads, and each would wait for the end of a time slice */
+        (void)sched_yield(); /* as the store does between messages */
         if (!request_should_yield(req))
             return false;
         request_yield(req, next);
