@@ -3,8 +3,8 @@
  * (message_input.h). */
 #include "http/messages/message_input.h"
 
-#include <stdio.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/utf8.h"
