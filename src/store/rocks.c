@@ -19,6 +19,7 @@
 #include "base/alloc.h"
 #include "store/internal.h"
 #include "store/rocks.h"
+#include "store/rocks_manifest.h"
 #include "sys/clock.h"
 #include "sys/failpoint.h"
 #include "sys/file.h"
@@ -227,6 +228,11 @@ static enum err convert_open_error(char *error, const char *path, struct why *wh
                       "'%s' has column families that this version does not know: run the version "
                       "that wrote it",
                       path);
+    else if (strstr(error, "VersionEdit: ") != NULL) /* the record has passed its checksum */
+        err = why_set(why, ERR_WRONG_FORMAT,
+                      "a newer RocksDB has written the data, which is intact: start and stop the newest lethed "
+                      "there once, and try again (%.27s)",
+                      strstr(error, "VersionEdit: "));
     else if (strstr(error, "SST file is ahead of WALs") != NULL)
         err = why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL_TEXT "it ends before the tables do; " STORE_RESYNC_TEXT);
     else if (rocks_is_lack_of_space(error))
@@ -1055,8 +1061,11 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
 static void rocks_close(struct engine *engine)
 {
     struct rocks *rocks = rocks_of(engine);
+    bool has_written = rocks->db != NULL && !rocks->is_read_only && !rocks->is_scratch;
     rocks_space_stop(&rocks->space);
     close_db(rocks);
+    if (has_written)
+        rocks_make_manifest_portable(rocks->dir);
     free(rocks->wal.path);
 
     if (rocks->write_options != NULL)

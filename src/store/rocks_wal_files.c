@@ -2,8 +2,7 @@
 /* Lists, measures, preallocates and truncates the files of RocksDB's write-ahead log, db/NUMBER.log. The database must
  * not be open for writing, except for rocks_wal_bytes and rocks_wal_preallocate.
  *
- * RocksDB's wiki describes the format, in "Write Ahead Log File Format". A file is a sequence of blocks. Each batch is
- * one record, which is divided into fragments so that none crosses the end of a block.
+ * Each batch is one record (rocks_records.h).
  *
  * After a power cut, the unsynced part of the log can have *holes*: a file or its end is missing, or a page has zeros,
  * or even a block of a removed file. RocksDB reads past many of these, which gives a state that never existed. So it
@@ -20,17 +19,10 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
-#include "base/crc.h"
 #include "store/internal.h"
 #include "store/rocks.h"
+#include "store/rocks_records.h"
 #include "sys/file.h"
-
-enum {
-    BLOCK_BYTES = 32768,
-    HEADER_BYTES = 7 /* of a fragment: le32 checksum, le16 length, u8 enum fragment_type */
-};
-
-enum fragment_type { FRAGMENT_WHOLE = 1, FRAGMENT_FIRST, FRAGMENT_MIDDLE, FRAGMENT_LAST };
 
 static int compare_numbers(const void *a, const void *b)
 {
@@ -145,7 +137,8 @@ void rocks_wal_follow_flush(struct rocks *rocks)
 enum err rocks_wal_claim(struct rocks *rocks, uint64_t batch_bytes, struct why *why)
 {
     enum { MARKERS_BYTES = 256 };
-    uint64_t size, bytes = batch_bytes + HEADER_BYTES * (batch_bytes / (BLOCK_BYTES / 2)) + MARKERS_BYTES;
+    uint64_t size,
+        bytes = batch_bytes + RECORDS_HEADER_BYTES * (batch_bytes / (RECORDS_BLOCK_BYTES / 2)) + MARKERS_BYTES;
     if (!rocks->wal.is_short)
         return OK;
 
@@ -192,78 +185,6 @@ enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why)
 
 /* ---- the first hole ----------------------------------------------------------------------------- */
 
-/* Reads the records of one file, from its beginning. */
-struct wal_reader {
-    int fd;
-    uint64_t offset;   /* of the next fragment */
-    struct buf record; /* the last one that was read */
-    bool is_at_end;    /* a read has met the end of the file */
-};
-
-/* Returns the checksum in the header of a fragment: a CRC32C, which RocksDB rotates and offsets. */
-static uint32_t checksum_of(uint8_t type, struct bytes contents)
-{
-    uint32_t crc = crc32c_more(crc32c(bytes_of(&type, 1)), contents);
-    return (crc >> 15 | crc << 17) + UINT32_C(0xa282ead8);
-}
-
-/* Appends the next fragment to reader->record. *ret_type says which part of its record it is. Returns ERR_NOT_FOUND if
- * no intact fragment follows. */
-static enum err read_fragment(struct wal_reader *reader, enum fragment_type *ret_type, struct why *why)
-{
-    /* The end of a block is padding if no header fits there. */
-    uint64_t left_in_block = BLOCK_BYTES - reader->offset % BLOCK_BYTES;
-    if (left_in_block < HEADER_BYTES) {
-        reader->offset += left_in_block;
-        left_in_block = BLOCK_BYTES;
-    }
-
-    uint8_t raw[HEADER_BYTES];
-    size_t got;
-    enum err err = file_pread(reader->fd, raw, sizeof(raw), reader->offset, &got, why);
-    if (err != OK)
-        return err;
-
-    reader->is_at_end = got < sizeof(raw);
-    struct reader header = reader_of(bytes_of(raw, got));
-    uint32_t checksum = reader_le32(&header);
-    size_t len = reader_le16(&header);
-    uint8_t type = reader_u8(&header);
-    bool is_known_type = type >= FRAGMENT_WHOLE && type <= FRAGMENT_LAST;
-    bool fits_block = HEADER_BYTES + len <= left_in_block;
-    if (header.failed || !is_known_type || !fits_block)
-        return ERR_NOT_FOUND;
-
-    uint8_t contents[BLOCK_BYTES];
-    err = file_pread(reader->fd, contents, len, reader->offset + HEADER_BYTES, &got, why);
-    if (err != OK)
-        return err;
-    reader->is_at_end = got < len;
-    if (reader->is_at_end || checksum != checksum_of(type, bytes_of(contents, len)))
-        return ERR_NOT_FOUND;
-
-    buf_append(&reader->record, contents, len);
-    reader->offset += HEADER_BYTES + len;
-    *ret_type = type;
-    return OK;
-}
-
-/* Reads the fragments of the next record into reader->record. Errors: as read_fragment */
-static enum err read_record(struct wal_reader *reader, struct why *why)
-{
-    buf_clear(&reader->record);
-    for (bool is_first = true;; is_first = false) {
-        enum fragment_type type;
-        enum err err = read_fragment(reader, &type, why);
-        if (err != OK)
-            return err;
-        if (is_first != (type == FRAGMENT_WHOLE || type == FRAGMENT_FIRST))
-            return ERR_NOT_FOUND;
-        if (type == FRAGMENT_WHOLE || type == FRAGMENT_LAST)
-            return OK;
-    }
-}
-
 /* How far the tables and the records read so far have brought the database. */
 struct wal_position {
     uint64_t *last_batches; /* of each column family */
@@ -302,13 +223,13 @@ static bool advance(struct wal_position *position, struct bytes record)
 static enum err measure_kept_prefix(const char *path, struct wal_position *position, uint64_t *ret_bytes,
                                     bool *ret_has_hole, struct why *why)
 {
-    struct wal_reader reader = {.record = BUF_INIT};
+    struct rocks_records reader = {.record = BUF_INIT};
     enum err err = file_open(path, O_RDONLY, 0, &reader.fd, why);
     if (err != OK)
         return err;
 
     *ret_bytes = 0;
-    while ((err = read_record(&reader, why)) == OK && advance(position, buf_bytes(&reader.record)))
+    while ((err = rocks_records_read(&reader, why)) == OK && advance(position, buf_bytes(&reader.record)))
         *ret_bytes = reader.offset;
     *ret_has_hole = !reader.is_at_end;
 
@@ -387,7 +308,7 @@ static enum err copy_prefix(const char *path, uint64_t bytes, int to, struct why
     if (err != OK)
         return err;
 
-    uint8_t block[BLOCK_BYTES];
+    uint8_t block[RECORDS_BLOCK_BYTES];
     for (uint64_t at = 0; err == OK && at < bytes; at += sizeof(block)) {
         size_t got;
         err = file_pread(from, block, MIN(bytes - at, sizeof(block)), at, &got, why);

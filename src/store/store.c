@@ -17,6 +17,7 @@
 #include "base/alloc.h"
 #include "store/internal.h"
 #include "store/rocks.h"
+#include "store/rocks_manifest.h"
 #include "sys/clock.h"
 #include "sys/failpoint.h"
 #include "sys/file.h"
@@ -783,6 +784,9 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
                        "a restore into '%s' has not ended. If it was interrupted, "
                        "move the directory aside and run it again",
                        options->dir);
+
+    if (!options->read_only) /* a close does it too, but a crash does not */
+        rocks_make_manifest_portable(options->dir);
 
     bool is_wal_intact = true;
     enum err err = options->read_only ? OK : prepare_wal(options, &is_wal_intact, why);

@@ -6,6 +6,7 @@
 
 Suite *suite_damage(void);
 Suite *suite_iter(void);
+Suite *suite_manifest(void);
 Suite *suite_memdisk(void);
 Suite *suite_open(void);
 Suite *suite_promise(void);
