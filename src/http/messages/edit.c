@@ -15,6 +15,7 @@
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
 #include "http/messages/own_id.h"
+#include "http/messages/payload.h"
 #include "http/request/access.h"
 #include "http/request/held.h"
 #include "http/request/json_fields.h"
@@ -204,7 +205,9 @@ static void check_and_send_edit(struct request *req)
     /* Normally an edit must replace the current version. A retry of the last edit is accepted too, and is answered as a
      * duplicate. It names the previous version, and brings the payload that the message already has. */
     bool is_retry = version > 1 && version == edit->expected_version + 1 &&
-                    bytes_is_equal(answer.message.body.payload, edit->payload);
+                    payload_is_same(&answer.message.body, edit->payload_encoding, edit->payload);
+    if (is_retry) /* the replicas compare bytes */
+        edit->payload = answer.message.body.payload;
     bool replaces_current = etag_matches && version == edit->expected_version && version < MESSAGE_VERSION_MAX;
     if (!replaces_current && !is_retry) {
         refuse_edit(req, ERR_VERSION_MISMATCH, version);

@@ -183,7 +183,7 @@ static bool is_repeated_close(const struct growing *growth, const struct message
     if (growth->command.kind != COMMAND_CLOSE || message->state != grow->state)
         return false;
     if (growth->has_payload)
-        return message->payload_encoding == grow->payload_encoding && bytes_is_equal(payload, grow->text);
+        return payload_is_same(message, grow->payload_encoding, grow->text);
     return !growth->has_offset || (grow->offset + grow->text.len == payload.len &&
                                    bytes_is_equal(bytes_of(payload.data + grow->offset, grow->text.len), grow->text));
 }

@@ -3,6 +3,7 @@
  * reserved space of the buffer. */
 #include "http/messages/payload.h"
 
+#include "base/json_text.h"
 #include "text/base64.h"
 #include "text/jwrite.h"
 
@@ -21,6 +22,14 @@ bool payload_encoding_parse(struct bytes name, uint8_t *ret)
         }
     }
     return false;
+}
+
+bool payload_is_same(const struct message_body *message, uint8_t encoding, struct bytes payload)
+{
+    if (message->payload_encoding != encoding)
+        return false;
+    return encoding == PAYLOAD_JSON ? json_text_is_same(message->payload, payload)
+                                    : bytes_is_equal(message->payload, payload);
 }
 
 static const char *const state_names[MESSAGE_STATES] = {

@@ -9,6 +9,8 @@
 
 /* Sets *ret to the enum payload_encoding with this name. Returns false if there is none. */
 bool payload_encoding_parse(struct bytes name, uint8_t *ret);
+/* Whether a request that has this payload repeats that of the message. */
+bool payload_is_same(const struct message_body *message, uint8_t encoding, struct bytes payload);
 /* Writes a message as a JSON object. */
 void payload_write_message(struct buf *buf, const struct msg_message *message);
 /* Writes `"name":[message,...]` into the JSON object that is open in buf. */

@@ -15,6 +15,7 @@
  * batch. */
 #include <string.h>
 
+#include "base/json_text.h"
 #include "msg/apply/state.h"
 
 /* A dedup row that is only in the open batch, with the hash of its message's payload. */
@@ -141,6 +142,17 @@ static enum err look_up_whether_deleted(struct msg *msg, struct head *head, stru
     return OK;
 }
 
+static enum err read_first(struct msg *msg, const struct head *head, const struct dedup_hit *hit,
+                           struct row_message *ret, struct why *why)
+{
+    enum err err =
+        store_get_message(msg->store, msg->snapshot, head->slot, head->channel, hit->row.seq, &msg->value, ret);
+    if (err != OK)
+        return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
+                       "cannot read the message of a dedup row of slot %u", head->slot);
+    return OK;
+}
+
 /* Compares the payload of a possible retry with that of the first message. Sets hit->edited if that message was
  * edited, and otherwise hit->has_other_payload if the payloads differ: the sender has reused the client_msg_no. The
  * first message must be in the store, and not deleted. */
@@ -151,11 +163,9 @@ static enum err compare_payload(struct msg *msg, const struct head *head, struct
     assert(!hit->deleted);
 
     struct row_message first;
-    enum err err =
-        store_get_message(msg->store, msg->snapshot, head->slot, head->channel, hit->row.seq, &msg->value, &first);
+    enum err err = read_first(msg, head, hit, &first, why);
     if (err != OK)
-        return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
-                       "cannot read the message of a dedup row of slot %u", head->slot);
+        return err;
 
     hit->payload_bytes = first.body.payload.len;
     if (first.body.state == MESSAGE_ABANDONED) { /* its delete follows */
@@ -191,6 +201,22 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
 
     if (err == OK && !ret->found)
         absent_add(msg, ret->id);
+    return err;
+}
+
+enum err dedup_compare_values(struct msg *msg, const struct head *head, const struct message_body *message,
+                              struct dedup_hit *hit, struct why *why)
+{
+    if (!hit->has_other_payload || message->payload_encoding != PAYLOAD_JSON || has_compared_too_much(msg))
+        return OK;
+
+    struct row_message first;
+    bool is_in_batch = msg->fresh != NULL && map_find(msg->fresh, bytes_of(&hit->id, sizeof(hit->id))) != NULL;
+    enum err err = is_in_batch ? msg_apply_flush(msg, why) : OK;
+    if (err == OK)
+        err = read_first(msg, head, hit, &first, why);
+    if (err == OK && first.body.payload_encoding == PAYLOAD_JSON)
+        hit->has_other_payload = !json_text_is_same(first.body.payload, message->payload);
     return err;
 }
 

@@ -6,8 +6,8 @@
 #include "msg/query/match.h"
 
 #include <string.h>
-#include <utf8proc.h>
 
+#include "base/json_text.h"
 #include "msg/query/fold.h"
 
 enum { BETWEEN_STRINGS = 0xff }; /* is not in UTF-8, so no word spans two strings */
@@ -30,64 +30,6 @@ void matcher_done(struct matcher *matcher)
     buf_done(&matcher->unescaped);
 }
 
-/* Returns the closing quote of the string whose content begins at `start`, or `end`. */
-static const uint8_t *find_closing_quote(const uint8_t *start, const uint8_t *end)
-{
-    for (const uint8_t *at = start; (at = memchr(at, '"', (size_t)(end - at))) != NULL; at++) {
-        const uint8_t *backslashes = at;
-        while (backslashes > start && backslashes[-1] == '\\')
-            backslashes--;
-        if ((at - backslashes) % 2 == 0)
-            return at;
-    }
-    return end;
-}
-
-/* Returns the number in an escape such as \u20ac. */
-static int32_t number_of_escape(const uint8_t *escape)
-{
-    int32_t ret = 0;
-    for (int i = 2; i < 6; i++)
-        ret = ret << 4 | (((escape[i] & 0x0f) + 9 * (escape[i] >> 6)) & 0x0f);
-    return ret;
-}
-
-/* Decodes the escape at *at, which has at least two bytes, and moves past it. */
-static int32_t read_escape(const uint8_t **at, const uint8_t *end)
-{
-    static const uint8_t controls[UINT8_MAX + 1] = {
-        ['b'] = '\b', ['f'] = '\f', ['n'] = '\n', ['r'] = '\r', ['t'] = '\t'};
-    const uint8_t *escape = *at;
-    if (escape[1] != 'u' || end - escape < 6) {
-        *at += 2;
-        return controls[escape[1]] != 0 ? controls[escape[1]] : escape[1];
-    }
-
-    int32_t code = number_of_escape(escape);
-    bool is_pair = (code & 0xfc00) == 0xd800 && end - escape >= 12;
-    *at += is_pair ? 12 : 6;
-    return is_pair ? 0x10000 + ((code & 0x3ff) << 10 | (number_of_escape(escape + 6) & 0x3ff)) : code;
-}
-
-/* Returns the decoded content of a JSON string. It is valid until the next call. */
-static struct bytes unescape(struct matcher *matcher, const uint8_t *at, const uint8_t *end)
-{
-    const uint8_t *escape = memchr(at, '\\', (size_t)(end - at));
-    if (escape == NULL)
-        return bytes_of(at, (size_t)(end - at));
-
-    buf_clear(&matcher->unescaped);
-    buf_reserve(&matcher->unescaped, (size_t)(end - at)); /* no escape is shorter than its character */
-    uint8_t *to = matcher->unescaped.data;
-    for (; escape != NULL && end - escape >= 2; escape = memchr(at, '\\', (size_t)(end - at))) {
-        to = mempcpy(to, at, (size_t)(escape - at));
-        for (at = escape; end - at >= 2 && *at == '\\';)
-            to += utf8proc_encode_char(read_escape(&at, end), to);
-    }
-    to = mempcpy(to, at, (size_t)(end - at));
-    return bytes_of(matcher->unescaped.data, (size_t)(to - matcher->unescaped.data));
-}
-
 static void fold_json_strings(struct matcher *matcher, struct bytes json)
 {
     bool is_wanted = matcher->member.len == 0;
@@ -98,13 +40,13 @@ static void fold_json_strings(struct matcher *matcher, struct bytes json)
         if (c != '"')
             continue;
 
-        const uint8_t *start = json.data + i + 1, *quote = find_closing_quote(start, json.data + json.len);
+        const uint8_t *start = json.data + i + 1, *quote = json_text_find_quote(start, json.data + json.len);
         i = (size_t)(quote - json.data);
         bool is_key = i + 1 < json.len && quote[1] == ':';
         if (is_key && depth == 1 && matcher->member.len > 0) {
-            is_wanted = bytes_is_equal(unescape(matcher, start, quote), matcher->member);
+            is_wanted = bytes_is_equal(json_text_unescape(start, quote, &matcher->unescaped), matcher->member);
         } else if (!is_key && is_wanted) {
-            fold_append(&matcher->text, unescape(matcher, start, quote));
+            fold_append(&matcher->text, json_text_unescape(start, quote, &matcher->unescaped));
             buf_put_u8(&matcher->text, BETWEEN_STRINGS);
         }
     }

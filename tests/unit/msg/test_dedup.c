@@ -547,14 +547,43 @@ START_TEST(a_withheld_message_keeps_only_what_decides_its_result)
 }
 END_TEST
 
+/* Sends JSON with the number "n1", and a new message, in one atomic batch. Returns the result of the first. */
+static struct msg_append_result send_json(struct rig *rig, const char *json, uint16_t flags)
+{
+    struct message_body messages[] = {message_of(json, "n1"), message_of("new", "")};
+    messages[0].payload_encoding = PAYLOAD_JSON;
+    struct msg_result *result = rig_append_batch(rig, "room", messages, ARRAY_LEN(messages), COMMAND_ATOMIC | flags);
+    struct msg_append_result ret = result->appends[0];
+    ck_assert_int_eq(result->appends[1].err == OK, ret.err == OK);
+    msg_result_free(result);
+    return ret;
+}
+
+START_TEST(json_is_compared_by_value_from_level_3)
+{
+    /* Replicas write their batches at different times, and must agree. */
+    for (int flushes = 0; flushes < 2; flushes++) {
+        struct rig rig = {.flush_each = flushes};
+        rig_open_memory(&rig);
+        ck_assert_uint_eq(send_json(&rig, "{\"a\":1,\"b\":2}", COMMAND_DATED).seq, 1);
+        ck_assert_int_eq(send_json(&rig, "{\"b\":2,\"a\":1}", /* flags */ 0).err, ERR_CLIENT_MSG_NO_REUSED);
+        struct msg_append_result retry = send_json(&rig, "{\"b\":2,\"a\":1}", COMMAND_DATED);
+        ck_assert(retry.err == OK && retry.duplicate && retry.seq == 1);
+        ck_assert_int_eq(send_json(&rig, "{\"b\":1,\"a\":2}", COMMAND_DATED).err, ERR_CLIENT_MSG_NO_REUSED);
+        check_and_close(&rig);
+    }
+}
+END_TEST
+
 Suite *suite_dedup(void)
 {
-    return UNIT_SUITE(
-        "dedup", 20, a_retry_gives_the_first_result, a_number_belongs_to_one_sender_in_one_channel,
-        a_retry_does_not_write_the_open_batch, twins_in_one_batch, a_retry_never_revives_a_deleted_message,
-        generations_expire_as_a_whole, the_newest_generation_continues_if_there_are_too_many, found_by_client_msg_no,
-        cached_hashes_of_ids_never_change_a_result, retries_are_found_with_and_without_ids_in_memory,
-        generations_share_too_little_memory, a_table_of_ids_grows_only_when_it_is_three_quarters_full,
-        an_append_does_not_search_again_for_what_its_look_ahead_found_absent, a_leader_knows_each_blocked_user,
-        a_withheld_message_keeps_only_what_decides_its_result, a_dedup_row_says_nothing_about_the_text);
+    return UNIT_SUITE("dedup", 20, a_retry_gives_the_first_result, a_number_belongs_to_one_sender_in_one_channel,
+                      a_retry_does_not_write_the_open_batch, twins_in_one_batch,
+                      a_retry_never_revives_a_deleted_message, generations_expire_as_a_whole,
+                      the_newest_generation_continues_if_there_are_too_many, found_by_client_msg_no,
+                      cached_hashes_of_ids_never_change_a_result, retries_are_found_with_and_without_ids_in_memory,
+                      generations_share_too_little_memory, a_table_of_ids_grows_only_when_it_is_three_quarters_full,
+                      an_append_does_not_search_again_for_what_its_look_ahead_found_absent,
+                      a_leader_knows_each_blocked_user, a_withheld_message_keeps_only_what_decides_its_result,
+                      a_dedup_row_says_nothing_about_the_text, json_is_compared_by_value_from_level_3);
 }
