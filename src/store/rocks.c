@@ -231,7 +231,7 @@ static enum err convert_open_error(char *error, const char *path, struct why *wh
     else if (strstr(error, "VersionEdit: ") != NULL) /* the record has passed its checksum */
         err = why_set(why, ERR_WRONG_FORMAT,
                       "a newer RocksDB has written the data, which is intact: start and stop the newest lethed "
-                      "there once, and try again (%.27s)",
+                      "there once, and try again (%.28s)",
                       strstr(error, "VersionEdit: "));
     else if (strstr(error, "SST file is ahead of WALs") != NULL)
         err = why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL_TEXT "it ends before the tables do; " STORE_RESYNC_TEXT);
