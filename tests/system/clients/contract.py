@@ -124,6 +124,8 @@ def test_methods_and_defaults(nodes, call):
         requests.clear()
         result = (call.ask if may_fail else call)(method, *arguments, **options)
         allowed = OWN_MEMBERS.get(method, set()) | PAGING | set(options) | {"from_uid"}
+        if (call.name, method) == ("chromium", "edit"):  # a browser reads the message first
+            allowed.add("seqs")
         for verb, target, body in requests:
             path, _, query = target.partition("?")
             members = dict(urllib.parse.parse_qsl(query)) | body

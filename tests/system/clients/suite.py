@@ -119,6 +119,10 @@ def test_copies_follow_edits_deletes_and_erasure(nodes, call):
     call("remove_consumer", call.name)
 
 
+def read_before_an_edit(call: Any) -> list[Any]:
+    return [intact] if call.name == "chromium" else []
+
+
 def test_lost_replies(nodes, call):
     room, user = f"2/lost-{call.name}", f"lost-{call.name}"
 
@@ -130,7 +134,7 @@ def test_lost_replies(nodes, call):
         return 504, b"", {}
 
     with proxied(nodes, call) as faults:
-        faults += [dropped, cut, intact, lost, intact, lost, intact, lost]
+        faults += [dropped, cut, intact, lost, intact, *read_before_an_edit(call), lost, intact, lost]
         check(call("send", room, 0, from_uid=user)["duplicate"])
         call.fill(room, 2, user)
         equal(call("edit", room, 1, 10, expected_version=1)["version"], 2)
@@ -172,7 +176,7 @@ def test_lost_replies_of_calls_by_id(nodes: Any, call: Any) -> None:
         call("send", room, user, from_uid=user, client_msg_no="a")
 
     with proxied(nodes, call) as faults:
-        faults += [lost, intact, intact, lost]
+        faults += [*read_before_an_edit(call), lost, intact, intact, lost]
         equal(call("edit_by_id", room, "a", "new", expected_version=1)["version"], 2)
         equal(call("delete_by_id", room, "a")["already_deleted_count"], 1)
         equal(payloads(call("history", room)), ["ann", "bob"])
@@ -180,6 +184,99 @@ def test_lost_replies_of_calls_by_id(nodes: Any, call: Any) -> None:
         equal(call.error("delete_by_id", room, "a")[0], "OutcomeUnknown")
         equal(call.last["problem"]["ranges"], [{"start_seq": 2, "end_seq": 2}])
         equal(payloads(call("history", room)), ["ann"])
+
+
+def test_a_retry_is_recognized_by_its_value(_nodes: Any, call: Any) -> None:
+    """as when another process repeats a call, with a value that has passed through a queue"""
+    room = f"2/retry-{call.name}"
+    value = {"text": "\u00e9<", "size": 10, "tags": {"a": [1, 2], "b": None}}
+    respelled = {"tags": {"b": None, "a": [1, 2]}, "size": 10.0, "text": "\u00e9<"}
+    other = value | {"tags": {"a": [2, 1], "b": None}}
+    kinds = [("a", "a", "b"), ("$bytes", "$bytes", "b"), (1, 1.0, 2), (None, None, False), (value, respelled, other)]
+
+    def send(method: str, key: str, payload: Any) -> Any:
+        message = {"payload": payload, "from_uid": "ann"}
+        if method == "send":
+            return call.ask(method, room, payload, from_uid="ann", client_msg_no=key)
+        arguments = [room, [message]] if method == "batch" else [[message | {"channel": room}]]
+        reply = call.ask(method, *arguments, client_msg_no=key)
+        return reply | {"result": reply["result"][0]} if "error" not in reply else reply
+
+    for at, (first, again, different) in enumerate(kinds):
+        for method in "send", "batch", "send_many":
+            sent = send(method, f"{method}-{at}", first)["result"]
+            retried = send(method, f"{method}-{at}", again)
+            check("error" not in retried, method, again, retried.get("text"))
+            equal((retried["result"]["message_seq"], retried["result"]["duplicate"]), (sent["message_seq"], True))
+            check("error" in send(method, f"{method}-{at}", different), method, different)
+
+        seq = call("send", room, "old", from_uid="ann")["message_seq"]
+        call("edit", room, seq, first, expected_version=1)
+        equal(call("edit", room, seq, again, expected_version=1)["version"], 2, again)
+        equal(call.error("edit", room, seq, different, expected_version=1), ["Conflict", "version_mismatch"])
+
+    users, options = [f"retry-{call.name}-{n}" for n in (1, 2)], {"salt": os.urandom(16).hex(), "resume": True}
+    equal(*(call("erase", {"$users": names}, **options)["job_id"] for names in (users, users[::-1])))
+
+
+def test_a_second_copy_makes_no_error_untrue(nodes: Any, call: Any) -> None:
+    """a browser sends a request again by itself, and shows only the second reply"""
+    if call.name != "chromium":
+        return
+    room, node = "2/second-copy", nodes.node(1)
+    between: list[Any] = []
+
+    def twice(forward: Any) -> Any:
+        forward()
+        while between:
+            node.insist(*between.pop())
+        return forward()
+
+    def fault_for(method: str, _target: str, body: Any) -> Any:
+        return twice if method != "GET" and not body.get("dry_run") else None
+
+    call.fill(room, 9)
+    call("feed", "second-copy", "$store", prefix=room + "-unused")
+    with proxied(nodes, call, fault_for=fault_for):
+        last_seq = call("channel", room)["last_seq"]
+        call("send", room, "a", from_uid="ann", client_msg_no="a", expected_last_seq=last_seq)
+        for method, *arguments in ("delete", 1), ("delete_range", 2, 3), ("delete_by_id", "a"):
+            etag = call("channel", room)["etag"]
+            equal(call.error(method, room, *arguments, if_match=etag)[0], "OutcomeUnknown", method)
+            equal(call.error("delete", room, 9, if_match=etag)[0], "Conflict", method)
+        equal(payloads(call("history", room)), [4, 5, 6, 7, 8, 9])
+
+        call("send", room, "b", from_uid="ann", client_msg_no="b")
+        for method, name, seq in ("edit", 4, 4), ("edit_by_id", "b", 11):
+            equal(call(method, room, name, "mine", expected_version=1)["version"], 2)
+            between.append(("PUT", f"/v1/channels/{room}/messages/{seq}", {"payload": "next", "expected_version": 3}))
+            equal(call.error(method, room, name, "mine too", expected_version=2)[0], "OutcomeUnknown")
+            equal(call.error(method, room, name, "mine too", expected_version=2), ["Conflict", "version_mismatch"])
+
+        call("set_rule", "second-copy", prefix=room, max_messages=99)
+        equal(call.error("request", "DELETE", "/v1/retention/second-copy"), ["OutcomeUnknown", "not_found"])
+        call("set_rule", "second-copy", prefix=room, max_messages=99)
+        for method in "remove_rule", "remove_consumer":
+            call(method, "second-copy")
+            equal(call.error(method, "second-copy"), ["NotFound", "not_found"])
+
+        call("set_retention", room, max_messages=99)
+        call("remove_retention", room)
+        call("erase", "second-copy", block=True)
+        call("unblock", "second-copy")
+        equal(call.error("clear", room, if_match=call("channel", room)["etag"])[0], "OutcomeUnknown")
+        equal(call("history", room), [])
+        job_id = call("erase", "second-copy")["job_id"]
+        equal(call.error("cancel_job", job_id)[0], "Conflict")
+
+    with proxied(nodes, call) as faults:
+        faults.append(altered(lambda job: job.update(cancellable=True)))
+        equal(call.error("cancel_job", job_id)[0], "OutcomeUnknown")
+
+
+def unapplied(call: Any) -> str:
+    """The error of a write that no node has served. A browser may have sent it before."""
+    return "OutcomeUnknown" if call.name == "chromium" else "Unavailable"
 
 
 def test_an_error_says_whether_the_write_was_applied(nodes, call):
@@ -191,12 +288,12 @@ def test_an_error_says_whether_the_write_was_applied(nodes, call):
 
     with proxied(nodes, call) as faults:
         final = refusal(503, "busy", retry_after=3600)  # later than retry_for
-        equal(kind_after(refusal(503, "no_leader"), instead(429), final), "Unavailable")
-        equal(kind_after(refusal(507, "disk_full")), "Unavailable")
+        equal(kind_after(refusal(503, "no_leader"), instead(429), final), unapplied(call))
+        equal(kind_after(refusal(507, "disk_full")), unapplied(call))
         for of_a_proxy in (instead(503), instead(524), problem(503, {"code": "upstream"})):
             equal(kind_after(of_a_proxy, final), "OutcomeUnknown")
         equal(kind_after(problem(403, {"title": "Forbidden"})), "Denied")
-        equal(kind_after(instead(301, Location=f"/v1/channels/{room}/messages"), final), "Unavailable")
+        equal(kind_after(instead(301, Location=f"/v1/channels/{room}/messages"), final), unapplied(call))
         equal(kind_after(instead(504), final), "OutcomeUnknown")
         equal(kind_after(lambda _: (200, b"{}", {"Content-Type": "application/json"}), final), "OutcomeUnknown")
         equal(kind_after(refusal(401, "unauthorized")), "Denied")
@@ -218,7 +315,8 @@ def test_only_a_node_says_what_exists(nodes, call):
             rewritten = problem(status, {"status": 500, "code": "not_found", "detail": ""})
             for fault in (instead(status), lambda _: (status, b"", {}), problem(status, {"title": "No"}), rewritten):
                 faults += [fault, fault]
-                equal([call.error(method, room, 1) for method in ("message", "delete")], [of_a_proxy] * 2, status)
+                errors = [call.error(method, room, 1) for method in ("message", "delete")]
+                equal(errors, [of_a_proxy, [unapplied(call), "http_error"]], status)
         equal(call.error("message", room, 2), ["NotFound", "seq_not_found"])
 
         for status in (400, 404, 409, 412, 413):

@@ -94,7 +94,7 @@ import type {
 import { Export, Hits, ListedMessages, Newest, Pages, streamOf } from "./streams.js";
 import { Sync, Watch } from "./sync.js";
 import { Tail } from "./tail.js";
-import { type Call, SCAN_TIME, Transport } from "./transport.js";
+import { type Call, MAY_RESEND, SCAN_TIME, Transport, type Write } from "./transport.js";
 import * as writes from "./writes.js";
 
 const MESSAGE = ["fromUid", "clientMsgNo", "ttl", "timestamp"] as const;
@@ -184,7 +184,9 @@ export class Client {
   /** Replaces a payload. Throws Conflict if the message has another version, and NotFound if it was deleted. */
   async edit(channel: string, seq: number, payload: unknown, options: EditOptions): Promise<Edited> {
     only(options, EDIT);
-    return this.replace({ method: "PUT", path: `${pathOf(channel)}/messages/${whole("seq", seq)}` }, payload, options);
+    const path = pathOf(channel) + "/messages";
+    const read = { path, query: { seqs: whole("seq", seq) }, expect: "messages" };
+    return this.replace({ method: "PUT", path: `${path}/${seq}` }, read, payload, options);
   }
 
   /** Edits the message that `messageById` finds. */
@@ -196,13 +198,27 @@ export class Client {
   ): Promise<Edited> {
     only(options, [...EDIT, ...ID]);
     const query = idMembers(clientMsgNo, options);
-    return this.replace({ method: "POST", path: pathOf(channel) + "/messages:edit", query }, payload, options);
+    const read = { path: pathOf(channel) + "/messages:find", query, expect: "message_seq" };
+    return this.replace({ method: "POST", path: pathOf(channel) + "/messages:edit", query }, read, payload, options);
   }
 
-  private replace(call: Omit<Call, "expect" | "signal">, payload: unknown, options: EditOptions): Promise<Edited> {
+  /** read: finds the message. */
+  private async replace(
+    call: Omit<Call, "expect" | "signal">,
+    read: Omit<Call, "method" | "signal">,
+    payload: unknown,
+    options: EditOptions,
+  ): Promise<Edited> {
     const { expectedVersion, erase, reason, operator, signal } = options;
     const body = { ...payloadMembers(payload), expected_version: expectedVersion, erase, reason, operator };
-    const write = { isHarmlessLate: true }; // it names a version
+    const before = await writes.readBefore(this.net(), { ...read, method: "GET", signal });
+    const message = before?.messages?.[0] ?? before;
+    const isCurrent = message?.message_seq !== undefined && (message.version ?? 1) === expectedVersion;
+    const write: Write = {
+      isHarmlessLate: true, // it names a version
+      // The server recognizes a second copy until the next edit.
+      isDoubtful: (refusal) => isCurrent && refusal.status === 412 && refusal.version !== expectedVersion + 1,
+    };
     return this.net().write({ ...call, body, expect: "version", signal }, write);
   }
 
@@ -390,7 +406,7 @@ export class Client {
   /** Deletes and certificates no longer include the consumer. Destroy its store first. */
   async removeConsumer(name: string, options: CallOptions = {}): Promise<void> {
     only(options, []);
-    await writes.remove(this.net(), "/v1/consumers/" + segment("name", name), options.signal);
+    await writes.remove(this.net(), "/v1/consumers", "consumers", name, options.signal);
   }
 
   // Deleting in one channel
@@ -536,8 +552,10 @@ export class Client {
   /** Stops a job. What it has deleted stays deleted. */
   async cancelJob(jobId: string, options: CallOptions = {}): Promise<Job> {
     only(options, []);
-    const path = writes.jobPath(jobId) + ":cancel";
-    return this.net().write({ method: "POST", path, body: {}, expect: "state", signal: options.signal });
+    const read: Call = { method: "GET", path: writes.jobPath(jobId), expect: "state", signal: options.signal };
+    const isCancellable = !!(await writes.readBefore(this.net(), read))?.cancellable;
+    const call = { ...read, method: "POST", path: read.path + ":cancel", body: {} };
+    return this.net().write(call, { isDoubtful: ({ status }) => isCancellable && status === 409 });
   }
 
   /** Yields the users whose messages are refused. */
@@ -597,7 +615,7 @@ export class Client {
 
   async removeRule(name: string, options: CallOptions = {}): Promise<void> {
     only(options, []);
-    await writes.remove(this.net(), "/v1/retention/" + segment("name", name), options.signal);
+    await writes.remove(this.net(), "/v1/retention", "rules", name, options.signal);
   }
 
   // All other operations
@@ -614,7 +632,8 @@ export class Client {
     const call: Call = { method: method.toUpperCase(), path, body, query, headers, silence, signal };
     if (call.method === "GET" || call.method === "HEAD") return this.net().read(call);
     const isRepeatable = options.repeatable ?? call.method === "PUT";
-    return this.net().write(call, { isUnrepeatable: !isRepeatable });
+    const isDoubtful: Write["isDoubtful"] = ({ status }) => MAY_RESEND && [404, 409, 410, 412].includes(status);
+    return this.net().write(call, { isUnrepeatable: !isRepeatable, isDoubtful });
   }
 
   private get(path: string, expect: string, options: CallOptions): Promise<Json> {

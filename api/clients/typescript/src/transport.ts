@@ -13,6 +13,11 @@ export const MAX_WAIT = 20_000;
 /** How long a node may be silent while it reads many channels. */
 export const SCAN_TIME = 60_000;
 export const MAYBE_APPLIED = [408, 500, 502, 504];
+/**
+ * A browser and React Native send a request again by themselves if its connection ends without a reply, and do not tell.
+ * So each reply there may be that of a second copy.
+ */
+export const MAY_RESEND = "XMLHttpRequest" in globalThis || "WorkerGlobalScope" in globalThis;
 const NOT_APPLIED = [429, 503, 507];
 const MALFORMED = [400, 413, 415]; // each attempt of a request gets the same one of these
 /** Only a node can know these. A proxy that sends one has not reached Lethe. */
@@ -64,6 +69,8 @@ export interface Write {
   isHarmlessLate?: boolean;
   /** These refusals show that no earlier attempt was applied either. */
   finalStatuses?: number[];
+  /** Only with MAY_RESEND: whether a second copy can get this refusal after the first one was applied. */
+  isDoubtful?: (refusal: Problem) => boolean;
 }
 
 /** One attempt has failed, and another one may succeed. isLasting: but hardly one at the same address. */
@@ -278,6 +285,8 @@ function cacheOption(): RequestInit {
 export class Attempts {
   node: number;
   isUnknown = false;
+  /** An attempt has got a reply that may be that of a second copy. */
+  private mayBeResent = false;
   private isRetry = false;
   private end?: number;
   private pause = FIRST_PAUSE;
@@ -297,7 +306,8 @@ export class Attempts {
   }
 
   checkSignal(): void {
-    if (this.signal?.aborted && this.isUnknown) throw this.unknown(problemOf("aborted", "the call was aborted"));
+    const isUnknown = this.isUnknown || this.mayBeResent;
+    if (this.signal?.aborted && isUnknown) throw this.unknown(problemOf("aborted", "the call was aborted"));
     checkSignal(this.signal);
   }
 
@@ -305,7 +315,8 @@ export class Attempts {
   refused(error: LetheError): LetheError {
     const finalStatuses = [...MALFORMED, ...(this.write?.finalStatuses ?? [])];
     const isFinal = error.code !== "http_error" && finalStatuses.includes(error.status);
-    return this.isUnknown && !isFinal ? this.unknown(error.problem) : error;
+    const isUnknown = this.isUnknown || this.write?.isDoubtful?.(error.problem);
+    return isUnknown && !isFinal ? this.unknown(error.problem) : error;
   }
 
   /**
@@ -320,6 +331,7 @@ export class Attempts {
   note(failure: Failed): void {
     this.isRetry = true;
     if (this.write) this.isUnknown ||= failure.isUnknown;
+    if (this.write) this.mayBeResent ||= MAY_RESEND && failure.problem.code !== "no_reply";
     this.checkSignal();
   }
 
@@ -342,7 +354,7 @@ export class Attempts {
     this.pause = Math.min(2 * this.pause, MAX_PAUSE);
     const isLate = now() + pause >= this.end || net.servers.every((_, node) => this.unusable.includes(node));
     if (this.isUnknown && (isLate || write?.isUnrepeatable)) throw this.unknown(failure.problem);
-    if (isLate) throw new Unavailable(failure.problem);
+    if (isLate) throw this.mayBeResent ? this.unknown(failure.problem) : new Unavailable(failure.problem);
     net.logger?.info(`lethe: retrying in ${Math.round(pause)} ms after ${failure.problem.code} at ${server}`);
     await sleep(pause, this.signal).catch(() => this.checkSignal());
   }

@@ -41,6 +41,7 @@ import {
   Failed,
   MAX_WAIT,
   MAYBE_APPLIED,
+  MAY_RESEND,
   SCAN_TIME,
   type Transport,
   type Write,
@@ -147,6 +148,18 @@ async function resultsOf(net: Transport, messages: Members[], key: string, signa
   }
 }
 
+/**
+ * With MAY_RESEND, returns the reply to a read before a write, unless the read is refused. If it shows that the write can
+ * succeed, a refusal of the write may be that of a second copy. Otherwise the refusal is true.
+ */
+export async function readBefore(net: Transport, call: Call): Promise<Json> {
+  if (!MAY_RESEND) return undefined;
+  return net.read(call).catch((error) => {
+    const isRefusal = error instanceof Unavailable ? error.code === "http_error" : error instanceof LetheError;
+    if (!isRefusal) throw error;
+  });
+}
+
 /** A selection that depends on the state of the channel is first turned into ranges, which can be repeated. */
 export async function deleteIn(
   net: Transport,
@@ -165,9 +178,15 @@ export async function deleteIn(
   });
   const dependsOnState =
     ["client_msg_no", "keep", "since", "before"].some((name) => name in selection) || selection.clamp;
-  const write = { isHarmlessLate: true }; // it names seqs, which are never used again
-  if (!dryRun && !dependsOnState) return net.write(callWith(selection), write);
-  const plan: Deleted = await net.read(callWith({ ...selection, dry_run: true }));
+  const trial = callWith({ ...selection, dry_run: true });
+  const write: Write = { isHarmlessLate: true }; // it names seqs, which are never used again
+  const isOutdated = ({ status }: Problem) => status === 412; // the delete itself changes the ETag
+  if (!dryRun && !dependsOnState) {
+    if (options.ifMatch && (await readBefore(net, trial))) write.isDoubtful = isOutdated;
+    return net.write(callWith(selection), write);
+  }
+  const plan: Deleted = await net.read(trial);
+  if (MAY_RESEND) write.isDoubtful = isOutdated;
   if (dryRun) return plan;
   if (plan.ranges.length === 0) return { ...plan, dry_run: false };
 
@@ -184,10 +203,19 @@ export async function deleteIn(
   }
 }
 
-/** Removes a rule or a consumer. */
-export async function remove(net: Transport, path: string, signal?: AbortSignal): Promise<void> {
+/** Removes a rule or a consumer. `list` is the member of the reply at `path` that has them all. */
+export async function remove(
+  net: Transport,
+  path: string,
+  list: string,
+  name: string,
+  signal?: AbortSignal,
+): Promise<void> {
+  const call: Call = { method: "DELETE", path: `${path}/${segment("name", name)}`, expect: "name", signal };
+  const before = await readBefore(net, { method: "GET", path, expect: list, signal });
+  const exists = !!before?.[list].some((one: Json) => one.name === name);
   try {
-    await net.write({ method: "DELETE", path, expect: "name", signal });
+    await net.write(call, { isDoubtful: ({ status }) => exists && status === 404 });
   } catch (error) {
     const wasRemovedBefore = error instanceof OutcomeUnknown && error.code === "not_found"; // by an earlier attempt
     if (!wasRemovedBefore) throw error;
