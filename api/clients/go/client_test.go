@@ -561,6 +561,24 @@ func TestAPayloadAloneIsNotReadFromJSON(t *testing.T) {
 	}
 }
 
+func TestAMapAlwaysHasTheSameBytes(t *testing.T) {
+	value := map[string]any{"c": 1, "a": map[int]bool{2: true, 1: true, 3: true}, "b": nil}
+	for range 50 {
+		if got := JSON(value).String(); got != `{"a":{"1":true,"2":true,"3":true},"b":null,"c":1}` {
+			t.Fatal(got)
+		}
+	}
+}
+
+func TestDecodeFillsFieldsWithoutTags(t *testing.T) {
+	type reply struct{ Text, ReplyTo, ID, Id string }
+	var got reply
+	err := JSON(jsontext.Value(`{"text":"hi","reply_to":"a","ID":"b","Id":"c","other":1}`)).Decode(&got)
+	if err != nil || got != (reply{"hi", "a", "b", "c"}) {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
 func TestAClientPrintsNoToken(t *testing.T) {
 	c := clientOf(t, "node.test", &Options{Token: "secret"})
 	if text := fmt.Sprintf("%v %+v %#v", c, c, c); strings.Contains(text, "secret") {

@@ -12,8 +12,10 @@ import (
 )
 
 // A payload is the user's: it keeps its escapes and its repeated names, and must not make its page unreadable.
+// Maps are sorted, so that a value has the same bytes in each retry.
 var (
-	encoding      = json.JoinOptions(jsontext.PreserveRawStrings(true), jsontext.AllowDuplicateNames(true))
+	encoding = json.JoinOptions(
+		jsontext.PreserveRawStrings(true), jsontext.AllowDuplicateNames(true), json.Deterministic(true))
 	plainDecoding = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 )
 

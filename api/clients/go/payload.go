@@ -59,9 +59,10 @@ func (p Payload) String() string { return p.data }
 // Bytes returns a copy of the text, the JSON or the bytes.
 func (p Payload) Bytes() []byte { return []byte(p.data) }
 
-// Decode reads the payload as JSON into the value that target points to, with encoding/json/v2.
+// Decode reads the payload as JSON into the value that target points to, with encoding/json/v2. A member that
+// no field matches exactly fills one whose name differs only in case, dashes and underscores.
 func (p Payload) Decode(target any) error {
-	return json.Unmarshal(p.Bytes(), target)
+	return json.Unmarshal(p.Bytes(), target, json.MatchCaseInsensitiveNames(true), plainDecoding)
 }
 
 // MarshalJSON writes the member "payload" of the HTTP API: a string, the JSON value, or a string in base64.

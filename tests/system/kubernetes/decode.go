@@ -5,7 +5,8 @@
 package main
 
 import (
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -26,7 +27,10 @@ func decode(document string) error {
 	if err != nil {
 		return err
 	}
-	var head struct{ APIVersion, Kind string }
+	var head struct {
+		APIVersion string `json:"apiVersion"`
+		Kind       string `json:"kind"`
+	}
 	if err := json.Unmarshal(text, &head); err != nil {
 		return err
 	}
@@ -45,7 +49,7 @@ func decode(document string) error {
 	if err := errors.Join(append(problems, err)...); err != nil {
 		return err
 	}
-	return json.NewEncoder(os.Stdout).Encode(object)
+	return json.MarshalEncode(jsontext.NewEncoder(os.Stdout), object)
 }
 
 func main() {
