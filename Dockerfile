@@ -20,7 +20,7 @@ COPY scripts/install-deps scripts/install-deps
 RUN scripts/install-deps build deb
 # `release` compiles the faster RocksDB of the released image.
 ARG ROCKSDB=system
-COPY scripts/release-rocksdb scripts/release-rocksdb
+COPY scripts/release-rocksdb scripts/rocksdb_*.tar.gz scripts/
 RUN [ "$ROCKSDB" = system ] || { scripts/install-deps rocksdb && apt-get -q update && scripts/release-rocksdb; }
 COPY . .
 # `make release` takes its packages from this stage.

@@ -72,6 +72,7 @@ uninstall: $(BUILD)/install/lethe.yaml ## remove installed files, but not data a
 
 install-check: man ## test install and uninstall in an empty folder
 	$(Q)BUILD=$(BUILD) MAKE="$(MAKE)" tests/system/package/install.sh
+	$(Q)$(RUN_SUITE).system.package.mirrors
 
 # ---- the same source with another version and a higher feature level, for testing upgrades; only files
 # that depend on them are compiled again ----
@@ -119,6 +120,7 @@ define build_deb
 $(Q)cd $(DEB_TREE) && rm -rf debian && cp -R conf/debian debian && echo '$(1)' >VERSION && \
     sed -i '1s/(.*)/($(subst -,~,$(1)))/' debian/changelog && \
     env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS ROCKSDB=$(DEB_ROCKSDB) $(2) \
+    ROCKSDB_SOURCE='$(abspath $(ROCKSDB_SOURCE))' \
     DEB_BUILD_OPTIONS="$${DEB_BUILD_OPTIONS:-nocheck terse}" \
     dpkg-buildpackage --build=binary --no-sign --no-pre-clean --check-builddeps $(if $(DEB_BUILD_OPTIONS),,--build-profiles=nocheck)
 endef

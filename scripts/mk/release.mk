@@ -46,6 +46,8 @@ release: ## build and test the source archive, the package, the programs, the im
 	$(Q)rm -rf $(RELEASE) $(RELEASE_TREE) && mkdir -p $(RELEASE) $(RELEASE_TREE)
 	$(Q)git -c tar.umask=022 archive --prefix=lethe-$(VERSION)/ --output=$(RELEASE)/lethe-$(VERSION).tar.gz HEAD
 	$(Q)tar -xzf $(RELEASE)/lethe-$(VERSION).tar.gz -C $(RELEASE_TREE) --strip-components=1
+# Debian's mirrors drop an old source, so the release has that of RocksDB, and is built with this copy.
+	$(Q)scripts/release-rocksdb --source $(RELEASE) && cp $(RELEASE)/rocksdb_*.tar.gz $(RELEASE_TREE)/scripts
 	$(Q)$(MAKE) $(IN_RELEASE_TREE) client-packages
 	$(Q)cp $(RELEASE_TREE)/build/clients/* $(RELEASE)
 	$(Q)scripts/base-image lethe-base:bookworm

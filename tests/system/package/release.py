@@ -19,6 +19,8 @@ IMAGE = f"lethe-{VERSION}-image-{ARCHITECTURE}.tar.gz"
 PACKAGE = f"lethe_{VERSION}_{ARCHITECTURE}.deb"
 SYMBOLS = f"lethe-dbgsym_{VERSION}_{ARCHITECTURE}.deb"
 PROGRAMS = f"lethe-{VERSION}-linux-{ARCHITECTURE}.tar.gz"
+ROCKSDB_SCRIPT = pathlib.Path(ROOT, "scripts", "release-rocksdb").read_text(encoding="utf-8")
+ROCKSDB = f"rocksdb_{re.findall(r'(?m)^version=(.*)', ROCKSDB_SCRIPT)[0]}.orig.tar.gz"
 WHEEL = f"lethe_client-{VERSION}-py3-none-any.whl"
 CLIENTS = [
     WHEEL,
@@ -42,7 +44,7 @@ def licences_in(path):
 
 
 def files_have_checksums():
-    files = sorted([SOURCE, IMAGE, PACKAGE, SYMBOLS, PROGRAMS, *CLIENTS])
+    files = sorted([SOURCE, ROCKSDB, IMAGE, PACKAGE, SYMBOLS, PROGRAMS, *CLIENTS])
     equal(sorted(os.listdir(RELEASE)), ["SHA256SUMS", *files])
     checked = run(["sha256sum", "-c", "SHA256SUMS"], cwd=RELEASE, LC_ALL="C")[1]
     equal(sorted(checked.splitlines()), [f"{name}: OK" for name in files])
