@@ -26,7 +26,7 @@ import sys
 import tempfile
 
 from tests import lib
-from tests.lib.go import go_in
+from tests.lib.go import CLIENT_MODULE, go_in
 
 from .nodes import Nodes, own_cpu_s
 from .report import print_row, print_setup, print_table
@@ -49,7 +49,7 @@ def typescript(checkout, scratch):
 
 def go(checkout, scratch):
     source = shutil.copytree(os.path.join(CALLERS, "go"), os.path.join(scratch, "source"))
-    go_in(source, "mod", "edit", f"-replace=lethe={checkout}/api/clients/go")
+    go_in(source, "mod", "edit", f"-replace={CLIENT_MODULE}={checkout}/api/clients/go")
     go_in(source, "build", "-o", os.path.join(scratch, "caller"))
     return [os.path.join(scratch, "caller")]
 

@@ -5,9 +5,11 @@ import pathlib
 import shutil
 
 from .checks import MissingTool
-from .programs import BUILD, run
+from .programs import BUILD, ROOT, run
 
 GO = shutil.which("go", path=os.environ["PATH"] + ":/usr/local/go/bin")
+# The path of the Go client, which scripts/release-go-module changes.
+CLIENT_MODULE = pathlib.Path(ROOT, "api", "clients", "go", "go.mod").read_text(encoding="utf-8").split()[1]
 GO_VERSION = "1.27.0"  # the oldest that the modules accept
 
 
