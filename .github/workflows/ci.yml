@@ -10,7 +10,7 @@ jobs:
       fail-fast: false
       matrix:
         suite: [bookworm, trixie]
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
@@ -23,13 +23,13 @@ jobs:
       fail-fast: false
       matrix:
         suite: [bookworm, trixie]
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
       - run: make platform-check SUITE=${{ matrix.suite }}
   arm64:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7

@@ -15,7 +15,7 @@ jobs:
       fail-fast: false
       matrix:
         suite: [bookworm, trixie, testing]
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
@@ -46,7 +46,7 @@ jobs:
           - { command: make bench-check, groups: bench go }
           - { command: make coverage }
           - { command: make tidy clang-check }
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 350
     steps:
       - uses: actions/checkout@v7

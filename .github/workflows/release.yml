@@ -8,7 +8,7 @@ permissions:
   packages: write
 jobs:
   release:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 90
     env:
       TAG_NAME: ${{ github.ref_name }}

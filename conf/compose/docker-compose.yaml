@@ -145,7 +145,7 @@ services:
 
   grafana:
     profiles: [watch]
-    image: ${GRAFANA_IMAGE:-grafana/grafana:9.5.21}
+    image: ${GRAFANA_IMAGE:-grafana/grafana:13.3.1}
     restart: unless-stopped
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

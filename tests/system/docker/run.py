@@ -841,7 +841,7 @@ def is_watched(one):
     rules = [rule["name"] for group in ask_prometheus(one, "rules")["groups"] for rule in group["rules"]]
     check("LetheNoLeader" in rules and "LetheQuorumAtRisk" in rules, f"rules: {rules}")
     note = f"{len(rules)} rules"
-    grafana = os.environ.get("GRAFANA_IMAGE", "grafana/grafana:9.5.21")
+    grafana = os.environ.get("GRAFANA_IMAGE", "grafana/grafana:13.3.1")
     if not docker("images", "-q", grafana):
         return f"{note}; Grafana not tried: no image {grafana}"
     one.compose("--profile", "watch", "up", "-d", "--no-build", "grafana")
