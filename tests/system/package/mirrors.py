@@ -26,7 +26,7 @@ def sha256(text: str) -> str:
 
 
 class Site:
-    """A folder that a server on the loopback serves. `debian` and `empty` are mirrors, and only the first has a pool."""
+    """A folder with a server on the loopback. `debian` and `empty` are mirrors, and only the first has a pool."""
 
     def __init__(self, top: pathlib.Path, url: str) -> None:
         self.top, self.url = top, url

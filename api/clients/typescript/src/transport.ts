@@ -14,7 +14,7 @@ export const MAX_WAIT = 20_000;
 export const SCAN_TIME = 60_000;
 export const MAYBE_APPLIED = [408, 500, 502, 504];
 /**
- * A browser and React Native send a request again by themselves if its connection ends without a reply, and do not tell.
+ * A browser and React Native send a request again by themselves if its connection ends without a reply.
  * So each reply there may be that of a second copy.
  */
 export const MAY_RESEND = "XMLHttpRequest" in globalThis || "WorkerGlobalScope" in globalThis;

@@ -149,8 +149,8 @@ async function resultsOf(net: Transport, messages: Members[], key: string, signa
 }
 
 /**
- * With MAY_RESEND, returns the reply to a read before a write, unless the read is refused. If it shows that the write can
- * succeed, a refusal of the write may be that of a second copy. Otherwise the refusal is true.
+ * With MAY_RESEND, returns the reply to a read before a write, unless the read is refused. If it shows that the write
+ * can succeed, a refusal of the write may be that of a second copy. Otherwise the refusal is true.
  */
 export async function readBefore(net: Transport, call: Call): Promise<Json> {
   if (!MAY_RESEND) return undefined;
