@@ -2762,8 +2762,9 @@ paths:
       summary: Lets certificates wait for the backups of a schedule.
       description: >-
         From now on, a delete gets its certificate only when a backup that was confirmed with `schedule_indexes` knows
-        of it. Send it before the first backup begins. It may be repeated. The reply is 409 until an upgrade from
-        0.1.0 is finalized.
+        of it. Send it before the first backup begins. Repeat it at each run: the reply is 409 unless the run may
+        continue its place. That must have the same `place`, and a `stamp` between that of the last confirmed backup and
+        the last that the cluster has issued. The reply is also 409 until an upgrade from 0.1.0 is finalized.
         This operation may change before version 1.0.
       parameters:
       - $ref: '#/components/parameters/pretty'
@@ -2774,6 +2775,26 @@ paths:
             schema:
               $ref: '#/components/schemas/BackupSchedule'
       responses:
+        '200':
+          description: The cluster has a schedule, and has issued the stamp that `new_stamp` has asked for.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  stamp:
+                    type:
+                    - integer
+                    - 'null'
+                    format: int64
+                    description: null if the disks are too full to record one.
+                required:
+                - stamp
         '204':
           description: The cluster has a schedule.
           headers:
@@ -6294,6 +6315,11 @@ components:
           type: string
           maxLength: 4096
           description: The `place` with which the schedule was started. With another one, `schedule_indexes` has no effect.
+        stamp:
+          type: integer
+          format: int64
+          minimum: 0
+          description: The stamp of this backup. From now on, a place without it or a higher one does not fit.
       required:
       - cluster_id
     BackupSchedule:
@@ -6311,6 +6337,15 @@ components:
           type: string
           maxLength: 4096
           description: Any name for the place of the backups. The reply is 409 if the cluster has a schedule in another place.
+        stamp:
+          type: integer
+          format: int64
+          minimum: 0
+          default: 0
+          description: The highest stamp of a backup in the place, or 0 if there is none.
+        new_stamp:
+          type: boolean
+          description: Asks for a stamp, to store with a backup that was just downloaded. Needs feature level 3.
       required:
       - cluster_id
       - kept_days

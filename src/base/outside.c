@@ -15,7 +15,20 @@ static void coverage_fields(struct codec *codec, struct saved_slots *coverage)
 
 void outside_fields(struct codec *codec, struct outside *outside)
 {
-    codec_bool(codec, &outside->has_schedule);
+    enum { NO_SCHEDULE, SCHEDULE, STAMPED_SCHEDULE, FORMS };
+    uint8_t form = NO_SCHEDULE;
+    if (!codec_is_reading(codec) && outside->has_schedule)
+        form = outside->stamps.issued != 0 ? STAMPED_SCHEDULE : SCHEDULE;
+    CODEC_ENUM(codec, form, FORMS);
+    if (codec_is_reading(codec)) {
+        outside->has_schedule = form != NO_SCHEDULE;
+        outside->stamps = (struct stamps){0};
+    }
+    if (form == STAMPED_SCHEDULE) {
+        CODEC_NUMBERS(codec, &outside->stamps.cluster, &outside->stamps.issued, &outside->stamps.saved);
+        codec_check(codec, outside->stamps.issued != 0);
+    }
+
     codec_u32(codec, &outside->kept_days, OUTSIDE_KEPT_DAYS_MAX);
     CODEC_NUMBERS(codec, &outside->place, &outside->changed_ms);
     coverage_fields(codec, &outside->saved);
@@ -28,6 +41,10 @@ void outside_change_fields(struct codec *codec, struct outside_change *change)
     codec_u32(codec, &change->kept_days, OUTSIDE_KEPT_DAYS_MAX);
     coverage_fields(codec, &change->saved);
     CODEC_NUMBERS(codec, &change->place);
+    if (change->step == OUTSIDE_SAVED_STAMPED)
+        CODEC_NUMBERS(codec, &change->stamp);
+    else if (codec_is_reading(codec))
+        change->stamp = 0;
 }
 
 /* The log indexes of another cluster mean nothing in this one. */
@@ -46,20 +63,33 @@ static struct saved_slots add_backup(const struct saved_slots *earlier, struct s
     return backup;
 }
 
+struct stamps outside_stamps(const struct outside *outside, uint64_t cluster)
+{
+    return outside->stamps.cluster == cluster ? outside->stamps : (struct stamps){.cluster = cluster};
+}
+
 void outside_apply(struct outside *outside, const struct outside_change *change, uint64_t time_ms, struct arena *arena)
 {
     switch (change->step) {
     case OUTSIDE_START_SCHEDULE:
+    case OUTSIDE_ISSUE_STAMP:
         if (!outside->has_schedule) {
             outside->has_schedule = true;
             outside->place = change->place;
             outside->changed_ms = time_ms;
         }
-        if (outside->place == change->place)
-            outside->kept_days = change->kept_days;
+        if (outside->place != change->place)
+            break;
+        outside->kept_days = change->kept_days;
+        if (change->step == OUTSIDE_ISSUE_STAMP) {
+            outside->stamps = outside_stamps(outside, change->saved.cluster);
+            outside->stamps.issued = MAX(outside->stamps.issued + 1, time_ms);
+        }
         break;
     case OUTSIDE_SAVED:
-        if (outside->has_schedule && outside->place == change->place) {
+    case OUTSIDE_SAVED_STAMPED:
+        if (outside->has_schedule && outside->place == change->place && change->stamp <= outside->stamps.issued) {
+            outside->stamps.saved = MAX(outside->stamps.saved, change->stamp);
             outside->saved = add_backup(&outside->saved, change->saved, arena);
             outside->changed_ms = time_ms;
         }

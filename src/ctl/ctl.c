@@ -3,6 +3,7 @@
  * the command. */
 #include "ctl/flags.h"
 #include "ctl/help.h"
+#include "ctl/common/script.h"
 
 #include "base/alloc.h"
 #include "base/utf8.h"
@@ -114,6 +115,10 @@ int ctl_main(int argc, char **argv)
     /* The scripts for shell completion call this hidden command. */
     if (strcmp(argv[1], "__complete") == 0)
         return ctl_complete(&all_flags, argc - 2, argv + 2);
+
+    /* And those of scripts/ops call this one. */
+    if (strcmp(argv[1], "__read") == 0)
+        return ctl_read_for_script(argc - 2, argv + 2);
 
     /* The flags that all commands accept may stand before the name of the command. */
     int leading_count = ctl_flags_count_leading(&all_flags, argc - 1, argv + 1);

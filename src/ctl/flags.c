@@ -61,6 +61,7 @@ const struct ctl_flag_text ctl_flag_texts[] = {
     {"raft-log compact", "all", "all slots"},
     {"raft-log compact", "keep", "keep the newest N applied entries of each log (default: 0)"},
     {"raft-log compact", "wide", "show a row for each replica, not only the totals"},
+    {"backup record", "stamp", "the stamp of this backup, from 'backup start-schedule --new-stamp'"},
     {"job list", "limit", "show at most N jobs (default: 100; with --state, all)"},
 };
 /* clang-format on */
@@ -109,6 +110,8 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("base", 0, TEXT, &flags->base, "FILE", "write a differential backup, with the changes after this full backup; its manifest is enough"),
         FLAG("schedule", 0, SWITCH, &flags->is_of_schedule, NULL, "the backup is one of the schedule, so the deletes that it knows of may get certificates"),
         FLAG("place", 0, TEXT, &flags->place, "NAME", "any name for the place of the schedule's backups; those in other places release no certificate"),
+        FLAG("stamp", 0, NUMBER, &flags->stamp, "N", "the highest stamp of a backup in the place; the cluster refuses a place that does not fit its record", .max = INT64_MAX),
+        FLAG("new-stamp", 0, SWITCH, &flags->wants_stamp, NULL, "print a stamp, to store with the backup that was just downloaded; nothing if the disks are full"),
         FLAG("from-uid", 0, TEXT, &flags->from_uid, "UID", "only messages of this user"),
         FLAG("client-msg-no", 0, TEXT, &flags->client_msg_no, "NO", "in place of SEQ: the newest message that was sent with this id"),
         FLAG("sent-before", 0, TEXT, &flags->sent_before, "TIME", "search for --client-msg-no only among the messages older than TIME"),

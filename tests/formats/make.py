@@ -377,7 +377,7 @@ def second_life(site, story, cluster, out, sample):
         node.settings["delete_log"]["retention_days"] = 36500
     sweep(cluster)
     story.job("/v1/admin/checks", {})
-    lethectl(one, "backup", "start-schedule", "7")
+    lethectl(one, "backup", "start-schedule", "7", "--new-stamp")
     story.ask("POST", "/v1/marks", {"marks": story.ask("GET", "/v1/marks")["marks"]})
     lethectl(one, "export", "--all", "--file", os.path.join(out, "export.ndjson"))
     sample["cluster"] = record(one, readers + story.questions() + retries("e", "f") + erased_imports())

@@ -437,13 +437,14 @@ static void create_client(struct download *download, const json_t *nodes)
  * are the backup's log indexes if it is one of the schedule, and otherwise NULL. If the request fails, prints the
  * reason and returns failure_code. A caller for which that is only a warning passes CTL_OK. */
 static int record_backup(struct client *client, const char *identity, bool is_full, uint64_t ended_ms,
-                         json_t *schedule_indexes, const char *place, int failure_code)
+                         json_t *schedule_indexes, const struct ctl_flags *flags, int failure_code)
 {
     struct buf body = BUF_INIT;
     jtree_append_take(&body, JTREE_OBJECT({"cluster_id", jtree_text(identity)}, {"full", json_boolean(is_full)},
                                           {"ended_at", jtree_u64(ended_ms)},
                                           {"schedule_indexes", json_incref(schedule_indexes)},
-                                          {"place", place != NULL ? jtree_text(place) : NULL}));
+                                          {"place", flags->place != NULL ? jtree_text(flags->place) : NULL},
+                                          {"stamp", flags->stamp != 0 ? jtree_u64(flags->stamp) : NULL}));
     const struct client_request request = {.method = CLIENT_POST,
                                            .path = "/v1/admin/backup:confirm",
                                            .body = buf_bytes(&body),
@@ -477,7 +478,7 @@ static void record_if_in_regular_file(const struct download *download)
     const struct ctl_flags *flags = &download->ctl->flags;
     if (is_regular_file(flags->file))
         record_backup(download->client, download->identity, /* is_full */ download->base_manifest == NULL,
-                      download->state->head.known_ms, /* schedule_indexes */ NULL, /* place */ NULL,
+                      download->state->head.known_ms, /* schedule_indexes */ NULL, flags,
                       /* failure_code */ CTL_OK);
     else if (!flags->is_quiet)
         ctl_notice("when this backup is saved, tell the cluster with 'lethectl backup record'");
@@ -552,7 +553,7 @@ int ctl_run_backup_record(struct ctl *ctl)
         uint64_t ended_ms = jtree_get_u64(manifest, "ended_at", jtree_get_u64(manifest, "began_at", 0));
         json_t *indexes = ctl->flags.is_of_schedule ? json_object_get(manifest, "log_indexes") : NULL;
         code = record_backup(ctl->client, jtree_get_text(manifest, "cluster_id", ""), manifest_is_full(manifest),
-                             ended_ms, indexes, ctl->flags.place, /* failure_code */ CTL_REFUSED);
+                             ended_ms, indexes, &ctl->flags, /* failure_code */ CTL_REFUSED);
     }
     json_decref(manifest);
     return code;

@@ -5,7 +5,25 @@
 #include "ctl/common/show.h"
 #include "text/number.h"
 
-/* Posts the id of the cluster to `path`, --place, and kept_days unless it is 0. */
+#include <inttypes.h>
+
+static int print_stamp(const struct client_reply *reply)
+{
+    json_t *root = NULL;
+    struct why why = {0};
+    struct buf out = BUF_INIT;
+    if (jtree_parse(buf_bytes(&reply->body), &root, &why) != OK)
+        return ctl_fail(CTL_REFUSED, "the reply has no stamp: %s", why.text);
+
+    uint64_t stamp = jtree_get_u64(root, "stamp", 0);
+    if (stamp != 0)
+        buf_printf(&out, "%" PRIu64 "\n", stamp);
+    json_decref(root);
+    return ctl_write_and_free(&out);
+}
+
+/* Posts the id of the cluster to `path`, the flags of the schedule, and kept_days unless it is 0. With -o json, prints
+ * the reply, also a refusal, so that a script can read its code. */
 static int tell_cluster(struct ctl *ctl, const char *path, uint64_t kept_days)
 {
     json_t *cluster = NULL;
@@ -14,9 +32,11 @@ static int tell_cluster(struct ctl *ctl, const char *path, uint64_t kept_days)
         return code;
 
     struct buf body = BUF_INIT;
-    const char *place = ctl->flags.place;
+    const struct ctl_flags *flags = &ctl->flags;
     jtree_append_take(&body, JTREE_OBJECT({"cluster_id", jtree_text(jtree_get_text(cluster, "cluster_id", ""))},
-                                          {"place", place != NULL ? jtree_text(place) : NULL},
+                                          {"place", flags->place != NULL ? jtree_text(flags->place) : NULL},
+                                          {"stamp", flags->stamp != 0 ? jtree_u64(flags->stamp) : NULL},
+                                          {"new_stamp", flags->wants_stamp ? json_true() : NULL},
                                           {"kept_days", kept_days != 0 ? jtree_u64(kept_days) : NULL}));
     const struct client_request request = {.method = CLIENT_POST,
                                            .path = path,
@@ -26,6 +46,12 @@ static int tell_cluster(struct ctl *ctl, const char *path, uint64_t kept_days)
     struct client_reply reply;
     client_reply_init(&reply);
     code = ctl_call(ctl, &request, &reply);
+    if (ctl->is_json && reply.body.len > 0) {
+        int write_code = ctl_write_json(ctl, buf_bytes(&reply.body), /* list */ NULL);
+        code = code != CTL_OK ? code : write_code;
+    } else if (code == CTL_OK && flags->wants_stamp) {
+        code = print_stamp(&reply);
+    }
 
     client_reply_done(&reply);
     buf_done(&body);

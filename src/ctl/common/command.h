@@ -24,8 +24,9 @@ struct ctl_flags {
     const char *ca_file;
     uint64_t timeout_ms;
     bool is_help, is_insecure, is_quiet, is_yes, is_dry_run, is_all, is_raw, is_wide, is_clamped, is_ready;
-    bool is_of_schedule;
+    bool is_of_schedule, wants_stamp;
     const char *place;
+    uint64_t stamp; /* 0: none */
     bool is_lagging, is_erasing, is_purged, is_no_wait, forces_floor, is_blocking, is_forgetting;
     bool overrides_rules, has_override_rules, adjusts_times;
     uint64_t limit, from_seq, to_seq, after_seq, keep, slot;

@@ -102,6 +102,10 @@ void backup_confirm_run(struct request *req)
         err = outside_check_cluster_id(req, body, &why);
     if (err == OK)
         err = outside_parse_place(body, &change.place, &why);
+    if (err == OK)
+        err = json_fields_number(body, "stamp", 0, INT64_MAX, &change.stamp, /* ret_has */ NULL, &why);
+    if (change.stamp != 0)
+        change.step = OUTSIDE_SAVED_STAMPED;
 
     const struct jvalue *indexes = json_fields_find(body, "schedule_indexes");
     if (err == OK && indexes != NULL)

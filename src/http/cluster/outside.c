@@ -7,6 +7,7 @@
 #include "http/cluster/handlers.h"
 #include "http/request/confirmations.h"
 #include "http/request/reply.h"
+#include "text/jtree.h"
 #include "wire/command.h"
 #include "wire/level.h"
 
@@ -44,9 +45,11 @@ enum err outside_parse_place(const struct jvalue *body, uint64_t *ret, struct wh
 
 void outside_send(struct request *req, const struct outside_change *change, request_handler *next)
 {
-    if (!node_level_is_reached(http_node(req->http), WIRE_LEVEL_2)) {
+    bool has_stamp = change->step == OUTSIDE_ISSUE_STAMP || change->step == OUTSIDE_SAVED_STAMPED;
+    if (!node_level_is_reached(http_node(req->http), has_stamp ? WIRE_LEVEL_3 : WIRE_LEVEL_2)) {
         struct why why;
-        why_set(&why, ERR_CONFLICT, "certificates cannot wait for backups before 'lethectl upgrade finalize'");
+        why_set(&why, ERR_CONFLICT, "%s before 'lethectl upgrade finalize'",
+                has_stamp ? "backups have no stamps" : "certificates cannot wait for backups");
         reply_problem(req, why.err, &why);
         return;
     }
@@ -64,32 +67,91 @@ static void on_changed(struct request *req)
     reply_send(req, 204, MEDIA_NONE);
 }
 
+/* What a request has asked for, in req->state. */
+struct wanted_change {
+    struct outside_change change;
+    uint64_t place_stamp; /* the highest stamp of a backup in the place; 0: none */
+};
+
+static bool starts_schedule(enum outside_step step)
+{
+    return step == OUTSIDE_START_SCHEDULE || step == OUTSIDE_ISSUE_STAMP;
+}
+
+/* Decides whether a run may continue a place of backups (struct stamps). Errors: ERR_CONFLICT */
+static enum err check_place_fits(const struct wanted_change *wanted, const struct outside *outside, struct why *why)
+{
+    const struct stamps stamps = outside_stamps(outside, wanted->change.saved.cluster);
+    if (outside->has_schedule && outside->place != wanted->change.place)
+        return why_set(why, ERR_CONFLICT, "certificates wait for the backups in another place");
+    if (wanted->place_stamp > stamps.issued)
+        return why_set(why, ERR_CONFLICT,
+                       "the cluster does not know the newest backup of this place: %sit was restored or set back to an "
+                       "older state",
+                       outside->has_schedule ? "" : "its schedule was ended, or ");
+    if (wanted->place_stamp < stamps.saved)
+        return why_set(why, ERR_CONFLICT,
+                       "this place lacks the last backup of the schedule: it is an older copy, or has lost files");
+    return OK;
+}
+
 static bool changes_something(const struct outside_change *change, const struct outside *outside)
 {
     if (change->step == OUTSIDE_START_SCHEDULE)
         return !outside->has_schedule || outside->kept_days != change->kept_days;
-    return change->step == OUTSIDE_END_SCHEDULE ? outside->has_schedule : outside->has_old_data;
+    if (change->step == OUTSIDE_END_SCHEDULE)
+        return outside->has_schedule;
+    return change->step == OUTSIDE_ISSUE_STAMP || outside->has_old_data;
 }
 
-/* The schedule announces itself before each backup. That needs no write, so backups go on while the disks are full. */
-static void send_if_needed(struct request *req)
+/* Takes the record from the read that has ended, and checks the place against it. Returns false after it has replied
+ * with an error. */
+static bool take_record(struct request *req, struct outside *ret)
 {
-    const struct outside_change *change = req->state;
+    const struct wanted_change *wanted = req->state;
     struct why why = {.err = OK};
     struct msg_answer answer;
     if (reply_calls_error(req))
-        return;
+        return false;
 
-    const struct outside *outside = &answer.consumers.outside;
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
-    if (err == OK && change->step == OUTSIDE_START_SCHEDULE && outside->has_schedule && outside->place != change->place)
-        err = why_set(&why, ERR_CONFLICT,
-                      "certificates wait for the backups in another place: to move the schedule, end it first");
-
+    if (err == OK && starts_schedule(wanted->change.step))
+        err = check_place_fits(wanted, &answer.consumers.outside, &why);
     if (err != OK)
         reply_problem(req, err, &why);
-    else if (changes_something(change, outside))
-        outside_send(req, change, on_changed);
+    else
+        *ret = answer.consumers.outside;
+    return err == OK;
+}
+
+static void reply_with_stamp(struct request *req)
+{
+    struct outside outside;
+    if (take_record(req, &outside))
+        reply_json_take(req, 200, JTREE_OBJECT({"stamp", jtree_u64(outside.stamps.issued)}));
+}
+
+/* Backups must go on while the disks are full. They then get no stamp, and so release nothing. */
+static void on_stamp_issued(struct request *req)
+{
+    if (req->call.err == ERR_DISK_FULL) {
+        reply_json_take(req, 200, JTREE_OBJECT({"stamp", json_null()}));
+    } else if (!reply_calls_error(req)) {
+        node_call_free_result(&req->call);
+        confirmations_read_consumers(req, reply_with_stamp);
+    }
+}
+
+/* Each run of the schedule asks whether its place fits. That needs no write. */
+static void send_if_needed(struct request *req)
+{
+    const struct outside_change *change = &((const struct wanted_change *)req->state)->change;
+    struct outside outside;
+    if (!take_record(req, &outside))
+        return;
+
+    if (changes_something(change, &outside))
+        outside_send(req, change, change->step == OUTSIDE_ISSUE_STAMP ? on_stamp_issued : on_changed);
     else
         reply_send(req, 204, MEDIA_NONE);
 }
@@ -98,7 +160,8 @@ static void run_step(struct request *req, enum outside_step step)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
-    uint64_t kept_days = 0, place = 0;
+    uint64_t kept_days = 0, place = 0, place_stamp = 0;
+    bool wants_stamp = false;
 
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
@@ -108,14 +171,22 @@ static void run_step(struct request *req, enum outside_step step)
     if (err == OK)
         err = outside_parse_place(body, &place, &why);
     if (err == OK)
+        err = json_fields_number(body, "stamp", 0, INT64_MAX, &place_stamp, /* ret_has */ NULL, &why);
+    if (err == OK)
+        err = json_fields_bool(body, "new_stamp", &wants_stamp, &why);
+    if (err == OK)
         err = outside_check_cluster_id(req, body, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
 
-    struct outside_change *change = req->state = arena_alloc(&req->arena, sizeof(*change));
-    *change = (struct outside_change){.step = step, .kept_days = (uint32_t)kept_days, .place = place};
+    struct wanted_change *wanted = req->state = arena_alloc(&req->arena, sizeof(*wanted));
+    *wanted = (struct wanted_change){{.step = wants_stamp ? OUTSIDE_ISSUE_STAMP : step,
+                                      .kept_days = (uint32_t)kept_days,
+                                      .saved.cluster = node_history(http_node(req->http)),
+                                      .place = place},
+                                     place_stamp};
     confirmations_read_consumers(req, send_if_needed);
 }
 

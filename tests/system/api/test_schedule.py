@@ -69,3 +69,30 @@ def test_certificates_wait_for_the_schedule(_daemon):
         expect_certificates(paths, 409)
         client.post(ADMIN + "backup:end-schedule", cluster, expect=204)
         expect_certificates(paths, 200)
+
+
+def test_a_place_must_fit_the_stamps(_daemon: Daemon) -> None:
+    def ask(stamp: int, status: int, **more: object) -> dict:
+        body = cluster | {"kept_days": 7, "stamp": stamp} | more
+        reply = client.post(ADMIN + "backup:start-schedule", body, expect=status)
+        return {} if status == 204 else reply.json
+
+    def confirm(stamp: int) -> None:
+        client.post(ADMIN + "backup:confirm", cluster | {"schedule_indexes": [1], "stamp": stamp}, expect=204)
+
+    with Daemon("--cluster-slot-count=1") as daemon:
+        client = Client(daemon)
+        cluster = {"cluster_id": client.get("/v1/cluster", expect=200).json["cluster_id"]}
+        ask(1, 409)
+        first, second = (ask(0, 200, new_stamp=True)["stamp"] for _ in range(2))
+        check(0 < first < second, first, second)
+        ask(second, 409, place="other", new_stamp=True)
+        confirm(second + 1)
+        ask(0, 204)
+
+        confirm(second)
+        confirm(first)
+        ask(second, 204)
+        check("lacks the last backup" in ask(first, 409)["detail"])
+        check("set back" in ask(second + 1, 409, new_stamp=True)["detail"])
+        ask(-1, 400)

@@ -166,9 +166,36 @@ START_TEST(a_slow_backup_takes_nothing_back)
 }
 END_TEST
 
+START_TEST(stamps_rise_and_belong_to_one_cluster)
+{
+    struct arena arena;
+    struct outside outside = {0};
+    struct outside_change issue = {OUTSIDE_ISSUE_STAMP, .kept_days = 7, .saved.cluster = CLUSTER};
+    struct outside_change saved = {OUTSIDE_SAVED_STAMPED, .saved = {CLUSTER, (uint64_t[]){9}, 1}, .stamp = 102};
+    arena_init(&arena);
+
+    outside_apply(&outside, &issue, 100, &arena);
+    outside_apply(&outside, &issue, 50, &arena); /* the clock has gone back */
+    ck_assert_uint_eq(outside_stamps(&outside, CLUSTER).issued, 101);
+    outside_apply(&outside, &saved, 51, &arena); /* of a run from before the cluster was set back */
+    ck_assert_uint_eq(outside_saved_index(&outside, CLUSTER, 0), 0);
+
+    saved.stamp = 101;
+    outside_apply(&outside, &saved, 52, &arena);
+    ck_assert(outside_saved_index(&outside, CLUSTER, 0) == 9 && outside_stamps(&outside, CLUSTER).saved == 101);
+
+    ck_assert_uint_eq(outside_stamps(&outside, CLUSTER + 1).issued, 0);
+    issue.saved.cluster = CLUSTER + 1;
+    outside_apply(&outside, &issue, 200, &arena);
+    ck_assert(outside_stamps(&outside, CLUSTER + 1).issued == 200 && outside_stamps(&outside, CLUSTER + 1).saved == 0);
+    arena_done(&arena);
+}
+END_TEST
+
 Suite *suite_outside(void)
 {
     return UNIT_SUITE("outside", 60, a_certificate_waits_for_a_backup, a_backup_must_have_the_end_of_a_job,
                       a_backup_from_before_a_restore_releases_nothing, a_certificate_waits_for_old_data,
-                      there_is_no_certificate_without_slot_0, a_slow_backup_takes_nothing_back);
+                      there_is_no_certificate_without_slot_0, a_slow_backup_takes_nothing_back,
+                      stamps_rise_and_belong_to_one_cluster);
 }

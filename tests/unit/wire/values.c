@@ -279,6 +279,7 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->outside.step = (enum outside_step)rng_below(rng, OUTSIDE_STEPS);
         ret->outside.kept_days = (uint32_t)rng_below(rng, OUTSIDE_KEPT_DAYS_MAX + 1);
         ret->outside.place = gen_number(rng);
+        ret->outside.stamp = ret->outside.step == OUTSIDE_SAVED_STAMPED ? gen_number(rng) : 0;
         ret->outside.saved.cluster = gen_number(rng);
         ret->outside.saved.indexes = (const void *)arena_copy(arena, bytes_of(&(uint64_t){gen_number(rng)}, 8)).data;
         ret->outside.saved.slots_count = 1;
@@ -698,7 +699,7 @@ bool same_command(const struct command *a, const struct command *b)
     case COMMAND_OUTSIDE:
         return a->outside.step == b->outside.step && a->outside.kept_days == b->outside.kept_days &&
                a->outside.place == b->outside.place && a->outside.saved.cluster == b->outside.saved.cluster &&
-               a->outside.saved.slots_count == b->outside.saved.slots_count &&
+               a->outside.stamp == b->outside.stamp && a->outside.saved.slots_count == b->outside.saved.slots_count &&
                a->outside.saved.indexes[0] == b->outside.saved.indexes[0];
     case COMMAND_CONSUMER:
         return bytes_is_equal(a->consumer.stated.name, b->consumer.stated.name) &&
