@@ -14,6 +14,7 @@ INSTALL_SHARE = $(DESTDIR)$(PREFIX)/share
 INSTALL_CONFIG = $(DESTDIR)$(SYSCONFDIR)/lethe/lethe.yaml
 
 INSTALL_PROGRAMS := lethed lethectl
+INSTALL_UNITS := lethed.service lethe-backup@.service lethe-backup@.timer
 # convert-export and move-rooms find these Python packages beside themselves.
 INSTALL_PYTHON := scripts/converter scripts/mover api/clients/python/lethe
 INSTALL_OPS := $(filter-out %.md,$(wildcard scripts/ops/*))
@@ -56,8 +57,9 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 	    $(INSTALL_SHARE)/doc/lethe/docs/security.md
 	install -D -m 644 conf/systemd/lethe.sysusers $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	install -d $(DESTDIR)$(UNITDIR) $(dir $(INSTALL_CONFIG))
-	sed -e 's|/usr/local/|$(PREFIX)/|' -e 's|/etc/lethe/|$(SYSCONFDIR)/lethe/|' conf/systemd/lethed.service \
-	    >$(DESTDIR)$(UNITDIR)/lethed.service
+	set -e; for unit in $(INSTALL_UNITS); do \
+	    sed -e 's|/usr/local/|$(PREFIX)/|' -e 's|/etc/lethe/|$(SYSCONFDIR)/lethe/|' conf/systemd/$$unit \
+	        >$(DESTDIR)$(UNITDIR)/$$unit; done
 	test -e $(INSTALL_CONFIG) || install -m 644 $(BUILD)/install/lethe.yaml $(INSTALL_CONFIG)
 
 uninstall: $(BUILD)/install/lethe.yaml ## remove installed files, but not data and changed configuration
@@ -65,7 +67,7 @@ uninstall: $(BUILD)/install/lethe.yaml ## remove installed files, but not data a
 	rm -f $(foreach file,$(INSTALL_SAMPLES) convert-export make-certs move-rooms,$(INSTALL_SHARE)/lethe/$(notdir $(file)))
 	rm -f $(foreach file,$(INSTALL_OPS),$(INSTALL_SHARE)/lethe/ops/$(notdir $(file)))
 	rm -rf $(INSTALL_SHARE)/doc/lethe $(addprefix $(INSTALL_SHARE)/lethe/,$(notdir $(INSTALL_PYTHON)))
-	rm -f $(DESTDIR)$(UNITDIR)/lethed.service $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
+	rm -f $(INSTALL_UNITS:%=$(DESTDIR)$(UNITDIR)/%) $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	if cmp -s $(BUILD)/install/lethe.yaml $(INSTALL_CONFIG); then rm -f $(INSTALL_CONFIG); fi
 	-rmdir $(INSTALL_SHARE)/lethe/ops $(INSTALL_SHARE)/lethe
 	if [ -d $(dir $(INSTALL_CONFIG)) ]; then rmdir --ignore-fail-on-non-empty $(dir $(INSTALL_CONFIG)); fi

@@ -58,7 +58,7 @@ release: ## build and test the source archive, the package, the programs, the im
 	$(Q)mv $(RELEASE_TREE)/build/package/usr $(PROGRAMS_TREE)
 	$(Q)$(call relocate,$(PROGRAMS_TREE)/share,/usr/local)
 	$(Q)install -m 644 LICENSE $(PROGRAMS_TREE)/share/doc/lethe
-	$(Q)install -D -m 644 -t $(PROGRAMS_TREE)/lib/systemd/system conf/systemd/lethed.service
+	$(Q)install -D -m 644 -t $(PROGRAMS_TREE)/lib/systemd/system $(INSTALL_UNITS:%=conf/systemd/%)
 	$(Q)$(TAR_GZ) $(RELEASE)/$(RELEASE_PROGRAMS).tar.gz -C $(RELEASE_TREE)/build $(RELEASE_PROGRAMS)
 	$(Q)$(MAKE) $(IN_RELEASE_TREE) BASE=lethe-base:trixie BUILD_BASE=lethe-base:bookworm TAG=lethe:$(VERSION) \
 	    REVISION=$(REVISION) ROCKSDB=release docker

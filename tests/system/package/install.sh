@@ -46,7 +46,8 @@ has_all() {
         share/lethe/convert-export share/lethe/make-certs share/lethe/move-rooms \
         share/lethe/mover/commands.py share/lethe/lethe/client.py \
         share/doc/lethe/README.md share/doc/lethe/docs/guides/install.md share/doc/lethe/api/openapi.yaml \
-        share/doc/lethe/LICENSE lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf; do
+        share/doc/lethe/LICENSE lib/systemd/system/lethed.service lib/sysusers.d/lethe.conf \
+        lib/systemd/system/lethe-backup@.service lib/systemd/system/lethe-backup@.timer; do
         [ -s "$root/opt/lethe/$file" ] || { echo "no $file" && return 1; }
     done
     [ -s "$root/opt/lethe/etc/lethe/lethe.yaml" ]
