@@ -44,7 +44,7 @@ jobs:
           # All files of a release.
           - { command: make release, groups: test }
           - { command: make bench-check, groups: bench go }
-          - { command: make coverage }
+          - { command: make coverage, groups: rclone-newest }
           - { command: make tidy clang-check }
     runs-on: ubuntu-26.04
     timeout-minutes: 350

@@ -4,9 +4,9 @@
 # shellcheck disable=SC2034,SC2154  # the parts of backup share their variables
 
 # decrypt KEY: copies standard input up to any damage. It reads all of it, so that a failure of the writer is its own.
-# age exits with 1 for bad input, and leaves the reason in $ops_dir/age-error.
+# age exits with 1 for bad input and for a wrong key.
 decrypt() {
-    { echo "$1" | age --decrypt --identity /dev/fd/4 4<&0 <&3 2>>"$ops_dir/age-error"; } 3<&0 ||
+    { echo "$1" | age --decrypt --identity /dev/fd/4 4<&0 <&3 2>/dev/null; } 3<&0 ||
         { [ $? = 1 ] && cat >/dev/null; }
 }
 
@@ -18,7 +18,9 @@ print_backup() {
         in_pipe read_file "$place" "$ops_dir/place" "$1.age" | decrypt "$private_key"
     else
         secret=$(in_pipe read_file "$place" "$ops_dir/place" "${1%.full}.key.age" | in_pipe decrypt "$private_key")
-        [ -z "$secret" ] || in_pipe read_file "$locked_place" "$locked_list" "$1.age" | decrypt "$secret"
+        [ -n "$secret" ] || return 0
+        : >"$ops_dir/has-key"
+        in_pipe read_file "$locked_place" "$locked_list" "$1.age" | decrypt "$secret"
     fi
 }
 
@@ -31,7 +33,7 @@ verify() {
 # copy_backup NAME FILE: writes a backup to a new file, and sets verdict
 copy_backup() {
     rm -f "$2"
-    : >"$ops_dir/age-error"
+    rm -f "$ops_dir/has-key"
     if ! is_remote && ln -L "$place/$1" "$2" 2>/dev/null; then
         verify "$2"
     else
@@ -53,7 +55,7 @@ fetch_file() {
 
     if [ "$verdict" = 1 ]; then
         fault="$1 is damaged"
-        ! grep -q 'no identity matched' "$ops_dir/age-error" || fault="the key in $identity does not open $1"
+        ! is_remote || [ -s "$copy" ] || [ -e "$ops_dir/has-key" ] || fault="the key in $identity does not open $1"
         [ -n "$(stored "$1(\\.age)?")" ] || [ "$locked_place" != "$place" ] ||
             fault="$1 is missing${suffix:+ (is it in a BACKUP_LOCKED_PLACE?)}"
         ! is_remote || [ "${1##*.}" = diff ] || [ -n "$(stored "${1%.full}\\.key\\.age")" ] ||

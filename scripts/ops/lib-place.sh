@@ -10,17 +10,28 @@
 #   ID.key                with rclone: the key of that backup alone. Removing it destroys even a locked copy
 #   ID.manifest           describes that backup, without messages or names. It is written last: only then does ID count
 #   ID-since-NUMBER.diff  a differential backup, with the number of its full backup
+#   NAME.STAMP.stamp      is empty. It has the stamp of the backup whose name begins with NAME (lib-save.sh)
 #
-# With rclone, all but the manifests are encrypted, and their names end in .age. The name of the file .place-RANDOM is
+# With rclone, backups and keys are encrypted, and their names end in .age. The name of the file .place-RANDOM is
 # the identity of the place, however a machine spells its path.
 id_pattern='[0-9]{8}-[0-9]{8}T[0-9]{6}Z-[0-9A-Za-z]+'
 file_pattern="$id_pattern(\\.full|\\.key|\\.manifest|-since-[0-9]{8}\\.diff)(\\.age)?(\\.part)?"
+file_pattern="$file_pattern|$id_pattern(-since-[0-9]{8})?\\.[0-9]{1,18}\\.stamp"
 manifest_pattern='.*\.manifest'
 differential_pattern='.*\.diff(\.age)?'
 backup_pattern='.*\.(manifest|diff|diff\.age)' # one file for each complete backup
 
 # rclone would otherwise ask to create the bucket before each upload, which needs a right of its own.
 export RCLONE_S3_NO_CHECK_BUCKET=true
+
+# remote WORD...: runs rclone, and shows what it says only if it fails. Its flag --quiet would hide some errors too.
+remote() {
+    { remote_said=$(rclone "$@" 2>&1 >&7); } 7>&1 || {
+        set -- $?
+        printf '%s\n' "$remote_said" >&2
+        return "$1"
+    }
+}
 
 is_remote() {
     case ${place%%/*} in
@@ -41,14 +52,25 @@ list() {
 
 # names_in LIST PATTERN: prints the names that match, the newest last
 names_in() {
-    cut -d / -f 1 "$1" | grep -Ex "$2" | sort
+    sed -En "s@^($2)/[^/]*\$@&@; T; s@/.*@@p" "$1" | sort
 }
 
 # Lists the place for `stored`. All decisions of a step come from one list, so that other runs cannot confuse them.
+# Sets place_stamp to the highest stamp of a complete backup, or to 0, and newest to the last such backup, if any.
 look() {
     list "$place"
     mv "$ops_dir/files" "$ops_dir/place"
     names_in "$ops_dir/place" "$file_pattern" >"$ops_dir/stored"
+    newest=$(awk -F . '
+        /\.(manifest|diff|diff\.age)$/ { is_complete[$1] = 1; newest = $0 }
+        /\.stamp$/ { stamp[$1] = $2 }
+        END {
+            for (name in stamp)
+                if (name in is_complete && stamp[name] + 0 > highest + 0)
+                    highest = stamp[name]
+            print (highest == "" ? 0 : highest) "/" newest
+        }' "$ops_dir/stored") || die 1 "cannot read the list of $place"
+    place_stamp=${newest%/*} newest=${newest#*/}
 }
 
 # stored PATTERN: prints the names that matched at the last look, the newest last
@@ -66,7 +88,7 @@ size_in() {
 read_file() {
     read_size=$(size_in "$2" "$3")
     [ -n "$read_size" ] || return 0
-    if is_remote; then set -- rclone --quiet cat "$1/$3"; else set -- cat "$1/$3"; fi
+    if is_remote; then set -- remote cat "$1/$3"; else set -- cat "$1/$3"; fi
     { read_count=$(in_pipe "$@" </dev/null | in_pipe tee /dev/fd/5 | wc -c); } 5>&1
     [ "$read_count" = "$read_size" ]
 }
@@ -75,7 +97,7 @@ read_file() {
 # fails, rclone takes the file for an empty folder, and succeeds.
 commit() {
     if is_remote; then
-        rclone --quiet moveto "$place/$1.part" "$place/$1" && list "$place" && [ -n "$(size_in "$ops_dir/files" "$1")" ]
+        remote moveto "$place/$1.part" "$place/$1" && list "$place" && [ -n "$(size_in "$ops_dir/files" "$1")" ]
     else
         sync "$place/$1.part" && mv "$place/$1.part" "$place/$1" && sync "$place"
     fi || die 1 "cannot save $1 in $place"
@@ -84,11 +106,20 @@ commit() {
 # write_file FILE NAME: copies a small file to the place, where it appears only when it is complete
 write_file() {
     if is_remote; then
-        rclone --quiet copyto "$1" "$place/$2.part"
+        remote copyto "$1" "$place/$2.part"
     else
         cp "$1" "$place/$2.part"
     fi || die 1 "cannot save $2 in $place"
     commit "$2"
+}
+
+# write_name NAME: makes an empty file, of which only the name counts
+write_name() {
+    if is_remote; then
+        : >"$ops_dir/empty" && remote copyto "$ops_dir/empty" "$place/$1"
+    else
+        touch "$place/$1" && sync "$place/$1" "$place"
+    fi || die 1 "cannot save $1 in $place"
 }
 
 # remove_files PLACE NAMES: takes one name in each line. Also succeeds if another run has removed a file
@@ -96,7 +127,7 @@ remove_files() {
     if [ -z "$2" ]; then
         return 0
     elif is_remote; then
-        echo "$2" | rclone --quiet delete --files-from-raw - "$1"
+        echo "$2" | remote delete --files-from-raw - "$1"
     else
         echo "$2" | (cd "$1" && xargs rm -f)
     fi
@@ -121,14 +152,17 @@ lock() {
 
 # kind_of PLACE: prints s3, files (a file system, also behind SFTP), or what rclone calls any other remote
 kind_of() {
-    rclone --quiet backend features "$1" >"$ops_dir/features" || die 1 "cannot use $1"
+    remote backend features "$1" >"$ops_dir/features" || die 1 "cannot use $1"
     jq -r '.String | if test("^S3 ") then "s3" elif test("^(Local file system |sftp://)") then "files" else . end' \
         "$ops_dir/features"
 }
 
-# versioning_of PLACE: prints Enabled, Suspended or Unversioned. For the last, some servers send an empty status.
+# versioning_of PLACE: prints Enabled, Suspended or Unversioned. For the last, some servers send an empty status. From
+# 1.68 on, rclone prints it as JSON.
 versioning_of() {
-    reported=$(rclone --quiet backend versioning "$1") && echo "${reported:-Unversioned}"
+    reported=$(remote backend versioning "$1") || return 1
+    reported=${reported#\"} && reported=${reported%\"}
+    echo "${reported:-Unversioned}"
 }
 
 # Refuses a remote unless it is known to delete what is removed. Others hide a file, or move it to a trash. Sets kind.
@@ -138,34 +172,44 @@ check_remote() {
     [ "$kind" = s3 ] ||
         die 1 "$place ($kind) may keep removed backups, with their deleted messages. Use S3, SFTP or a folder"
 
-    [ "$is_missing" = 0 ] || RCLONE_S3_NO_CHECK_BUCKET=false rclone --quiet mkdir "$place" ||
+    [ "$is_missing" = 0 ] || remote mkdir --s3-no-check-bucket=false "$place" ||
         die 1 "the bucket of $place does not exist"
     versioning=$(versioning_of "$place") ||
         die 1 "cannot tell whether $place keeps removed backups. The key needs the right s3:GetBucketVersioning"
     [ "$versioning" = Unversioned ] ||
         die 1 "$place keeps removed backups, with their deleted messages: its versioning is $versioning." \
             "Use a bucket that has never had versioning or an object lock"
+
+    # Each reply of Google has this header. Its interface for S3 does not show whether soft delete is on.
+    [ "${BACKUP_SOFT_DELETE:-}" != off ] || return 0
+    headers=$(rclone backend versioning "$place" --dump headers --log-level DEBUG --log-file '' 2>&1) ||
+        die 1 "cannot tell which service $place is at"
+    ! printf %s "$headers" | grep -qi 'x-guploader-uploadid:' ||
+        die 1 "$place may keep removed backups, because Google does that for seven days by default." \
+            "Turn off the soft delete of the bucket, and then set BACKUP_SOFT_DELETE=off"
 }
 
-# Prints the ids of the backups of which S3 has parts. No list of files shows these. check_remote must have run.
+# Prints the names of the files of which S3 has parts. No list of files shows these. check_remote must have run.
+# It asks for those of the whole bucket, because MinIO lists none for a folder.
 unfinished_uploads() {
-    if ! rclone --quiet backend list-multipart-uploads "$place" >"$ops_dir/uploads" 2>"$ops_dir/error"; then
-        ! grep -q NoSuchUpload "$ops_dir/error" || return 0 # how some servers say that there is none
+    root=$(jq -r .Root "$ops_dir/features") || die 1 "cannot read the path of $place"
+    if ! remote backend list-multipart-uploads "${place%"/${root#*/}"}" >"$ops_dir/uploads" 2>"$ops_dir/error"; then
+        ! grep -qw NoSuchUpload "$ops_dir/error" || return 0 # the code with which some servers say that there is none
         die 1 "cannot list the unfinished uploads of $place, which may have deleted messages." \
             "The key needs the right s3:ListBucketMultipartUploads: $(cat "$ops_dir/error")"
     fi
 
-    # rclone also lists the uploads of other folders whose names begin like this one.
-    jq -r --slurpfile place "$ops_dir/features" \
-        'keys[] as $bucket | "\($bucket)/\(.[$bucket][]?.Key)" | ltrimstr($place[0].Root + "/")' "$ops_dir/uploads" \
-        >"$ops_dir/keys" || die 1 "cannot read the list of uploads"
-    grep -Ex "$file_pattern" "$ops_dir/keys" | grep -Eo "^$id_pattern" | sort -u
+    jq -r --arg folder "$root/" 'keys[] as $bucket | "\($bucket)/\(.[$bucket][]?.Key)" | ltrimstr($folder)' \
+        "$ops_dir/uploads" >"$ops_dir/keys" || die 1 "cannot read the list of uploads"
+    grep -Ex "$file_pattern" "$ops_dir/keys" | sort -u
 }
 
-# abort_uploads IDS: rclone takes each id as a prefix. The negative age covers any difference between the clocks.
+# abort_uploads NAMES: MinIO finds an upload only by its whole name, and rclone refuses that if such a file exists. So
+# the part before the dot is tried too. The negative age covers any difference between the clocks.
 abort_uploads() {
     for upload in $1; do
-        rclone --quiet backend cleanup "${place}/$upload" -o max-age=-100000h || return 1
+        remote backend cleanup "$place/$upload" -o max-age=-100000h 2>/dev/null ||
+            remote backend cleanup "$place/${upload%%.*}" -o max-age=-100000h || return 1
     done
 }
 

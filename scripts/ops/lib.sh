@@ -1,16 +1,17 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# lib.sh: functions shared by the scripts in this folder. Sourced, never run. Needs curl, jq and awk.
+# lib.sh: functions shared by the scripts in this folder. Sourced, never run. Needs lethectl, curl, jq and awk.
 #
 # Variables of this file begin with ops_. The help of a script is the comment at its top.
 # Exit codes: 0 done, 1 refused or failed, 2 usage, 3 no server reached.
 
 # shellcheck disable=SC2034  # some of these are used by the scripts only
-ops_name=$(basename "$0")
+ops_name=${0##*/}
 ops_servers=${LETHE_SERVER:-127.0.0.1:5001}
 ops_timeout=30
 ops_took=0
 ops_given=
+ops_urls=
 ops_status=0
 
 # An installed script also looks for lethectl in its own installation, because the PATH of cron lacks /usr/local/bin.
@@ -35,8 +36,9 @@ die() {
 command -v jq >/dev/null || die 1 "the program jq is needed"
 
 # A line break in the token would begin another header.
-[ "$(printf %s "${LETHE_TOKEN:-}" | LC_ALL=C tr -d '!-~' | wc -c)" = 0 ] ||
-    die 2 "LETHE_TOKEN must be printable ASCII without spaces"
+case ${LETHE_TOKEN:-} in
+*[!!-~]*) die 2 "LETHE_TOKEN must be printable ASCII without spaces" ;;
+esac
 
 usage_error() {
     die 2 "$*; try --help"
@@ -73,15 +75,17 @@ is_number() {
     esac
 }
 
-# needs_time "$@": checks that a flag is followed by a time, such as 30s, 5m, 2h or 7d. Sets ops_seconds.
+# read_as KIND FLAG TEXT: lets lethectl read a time, a duration or servers. Sets ops_value to milliseconds or to URLs.
+read_as() {
+    ! ops_value=$(lethectl __read "$@" 2>"$ops_dir/error") || return 0
+    [ -n "$ops_value" ] || die 1 "the lethectl of this version is needed: $(cat "$ops_dir/error")"
+    usage_error "$ops_value"
+}
+
+# needs_time "$@": checks that a flag is followed by a duration. Sets ops_seconds.
 needs_time() {
-    echo "${2:-}" | grep -Eqx '(0|[1-9][0-9]{0,5})[smhd]' || usage_error "$1 needs a time like 30s, 5m, 2h or 7d"
-    case $2 in
-    *s) ops_seconds=${2%s} ;;
-    *m) ops_seconds=$((${2%m} * 60)) ;;
-    *h) ops_seconds=$((${2%h} * 3600)) ;;
-    *d) ops_seconds=$((${2%d} * 86400)) ;;
-    esac
+    read_as duration "$1" "${2:-}"
+    ops_seconds=$(((ops_value + 999) / 1000))
 }
 
 # only_once WORD: refuses a flag that was given before, because only one of the two would count
@@ -121,18 +125,9 @@ ops_flag() {
 # read_servers: checks ops_servers, and sets ops_urls to the same list as http://host:port or https://host:port. Either
 # all servers have TLS or none, so that no failover can send the token in clear.
 read_servers() {
-    ops_urls=$(jq -nr --arg list "$ops_servers" '
-        def url: (capture("\\A(?<scheme>[hH][tT][tT][pP][sS]?://)?(?<host>[A-Za-z0-9_.-]+|\\[[0-9A-Fa-f:.]+\\])" +
-                "(:(?<port>[0-9]{1,5}))?/*\\z") | (.port // "5001" | tonumber) as $port | select(0 < $port and $port < 65536) |
-            "\(.scheme // "http://" | ascii_downcase)\(.host):\($port)") // error("a server must be host:port");
-        try ([$list | split(",")[] | sub("\\A\\s+"; "") | sub("\\s+\\z"; "") | select(. != "") | url] |
-            if . == [] then "no server given"
-            elif map(.[:5]) | unique | length > 1 then "if one server has https://, all must have it"
-            else join(",") end) catch .') || die 1 "cannot read the list of servers"
-    case $ops_urls in
-    http*) ;;
-    *) usage_error "$ops_urls" ;;
-    esac
+    [ -z "$ops_urls" ] || return 0
+    read_as servers --server "$ops_servers"
+    ops_urls=$ops_value
 }
 
 # server_list: prints one server per line, after read_servers

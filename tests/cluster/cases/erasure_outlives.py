@@ -228,7 +228,7 @@ def run(context):
     story.place = story.all_backups
     for number, (before, texts) in enumerate(story.backups):
         sources = os.path.join(context.directory, f"sources-{number}")
-        story.backup("fetch", sources, "--before", f"@{before}")
+        story.backup("fetch", sources, "--before", f"{before}000")
         node = restore(context, f"restored-{number}", [sources], SLOTS)
         expect(not story.secrets_in(node.data_dir), f"erased text in {story.secrets_in(node.data_dir)}")
         story.expect_messages(node.start().wait_ready(), texts, f"backup {number}")

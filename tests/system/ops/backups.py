@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests scripts/ops/backup with a folder and with a remote of rclone, through failures, overlaps and wrong clocks.
-run.py runs these tests. remotes.py has those with S3."""
+run.py runs these tests. places.py has those of the rule for continuing a place, and remotes.py those with S3."""
 import contextlib
 import datetime
 import http.server
@@ -37,10 +37,6 @@ FULL_DOWNLOAD = '"backup --server"*'
 
 def files_in(folder):
     return {path.name: path.read_bytes() for path in folder.iterdir() if not path.name.endswith(".lock")}
-
-
-def identities_in(folder):
-    return [path.name for path in folder.glob(".place-*")]
 
 
 @contextlib.contextmanager
@@ -102,7 +98,9 @@ class Site:
         return sorted(name for name in os.listdir(self.place) if part in name and not name.startswith("."))
 
     def send(self, text):
-        self.node.insist("POST", ROOM + "/messages", {"payload": text, "client_msg_no": text})
+        return self.node.insist("POST", ROOM + "/messages", {"payload": text, "client_msg_no": text}).json[
+            "message_seq"
+        ]
 
     def recorded_at(self, kind="last_backup"):
         return self.node.insist("GET", "/v1/cluster", expect=200).json[kind]["ended_at"]
@@ -115,7 +113,7 @@ class Site:
         return self.node.insist("GET", erasure, expect=200).json["backups"]["saved"]
 
     @contextlib.contextmanager
-    def paused(self, pattern, *flags):
+    def paused(self, pattern, *flags, code=0):
         """Runs save, which pauses after the first download that matches, until the end of the `with`."""
         gate, reached = self.folder / "open", self.folder / "reached"
         wait = f'real "$@" && if mkdir "{reached}" 2>/dev/null; then until [ -e "{gate}" ]; do sleep 0.05; done; fi'
@@ -124,7 +122,7 @@ class Site:
             wait_until(reached.exists, PATIENCE, "the slow run has its download")
             yield
             gate.touch()
-            equal(slow.wait(240), 0)
+            equal(slow.wait(240), code)
         gate.unlink()
         reached.rmdir()
 
@@ -280,7 +278,7 @@ def replace(site):
         equal(files_in(site.place), before)
 
         site.save(*flags, "--yes")
-        equal(set(files_in(site.place)) & set(before), {"mine.full", *identities_in(site.place)})
+        equal(set(files_in(site.place)) & set(before), {"mine.full"})
         site.save("--server", other.servers())
     site.save(error="has backups of the cluster")
 
@@ -360,36 +358,6 @@ def overtaken(site):
         erasure = site.erase(2)
         site.save("--if-due")
     check(not site.is_saved(erasure), "a backup that is gone has released the erasure")
-
-
-def test_another_place_releases_nothing():
-    """a place is known by what is in it, not by its path; --replace moves the schedule"""
-    with new_site(is_remote=False) as site:
-        for text in ("first", "second", "stays"):
-            site.send(text)
-        site.save()
-        erasure, moved = site.erase(1), site.place.rename(site.folder / "moved")
-        site.place.mkdir()  # as on another machine, or if a disk is not mounted
-        for _ in range(2):
-            check("another place" in site.run("save"), "a run in another place says nothing")
-        check(site.names(".diff") and not site.is_saved(erasure), "a copy elsewhere has released the erasure")
-
-        # Two machines that begin at the same time make two identities.
-        (moved / f".place-{'0' * 32}").touch()
-        site.environment["BACKUP_PLACE"] = str(moved)
-        site.save("--if-due")
-        check(site.is_saved(erasure), "another path of the place does not count")
-
-        site.environment["BACKUP_PLACE"] = str(site.place)
-        with site.paused(FULL_DOWNLOAD, "--replace", "--yes"):
-            erasure = site.erase(2)
-            site.environment["BACKUP_PLACE"] = str(moved)
-            site.save("--if-due")
-            check(site.is_saved(erasure), "the schedule has moved before the new place had a backup")
-        check("another place" in site.run("save"), "--replace has not moved the schedule")
-        site.environment["BACKUP_PLACE"] = str(site.place)
-        site.fetch()
-        equal(site.restored(), ["stays"])
 
 
 def test_nodes_without_schedules_are_saved():
@@ -535,7 +503,7 @@ def test_failed_sends_nightly():
         site.save()
         before, recorded_at = files_in(site.place), site.recorded_at()
         for name, content in before.items():
-            is_public = name.endswith(".manifest") or name in identities_in(site.place)
+            is_public = name.endswith(".manifest") or content == b""
             check(is_public or content.startswith(b"age-encryption.org/v1\n"), f"{name} is readable")
 
         for program, pattern, instead in (
@@ -547,9 +515,26 @@ def test_failed_sends_nightly():
             with site.broken(program, pattern, instead):
                 for flags in ([], ["--full"]):
                     site.save(*flags, error="backup: ")
-            kept = {name: content for name, content in files_in(site.place).items() if ".key." not in name}
-            equal(kept, {name: content for name, content in before.items() if ".key." not in name})
+            added = set(files_in(site.place)) - set(before)
+            check(before.items() <= files_in(site.place).items(), "a file has changed")
+            equal([name for name in added if not re.search(r"\.key\.|\.stamp$", name)], [], "the new files")
         equal(site.recorded_at(), recorded_at, "the time of the last backup")
+
+
+def test_times_are_those_of_lethectl():
+    """whatever the zone of the machine is"""
+    with new_site(is_remote=False) as site:
+        site.environment |= {"TZ": "EST5", "NOW": "-30 minutes"}
+        site.save("--timeout", "1m30s", "--server", f" {site.node.address} ,")
+        for time in ("-1s", "-29m", f"{datetime.datetime.now(datetime.timezone.utc):%F %R} UTC"):
+            site.fetch("--before", time)
+        site.fetch("--before", "-1h30m", error="has no full backup from before")
+        for time, cause in (
+            ("2h", "needs a minus"),
+            ("2030-01-31 14:20", "has no time zone"),
+            ("1 hour", "a time like"),
+        ):
+            site.fetch("--before", time, error=cause)
 
 
 def test_failed_fetches():

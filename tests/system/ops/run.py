@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests scripts/ops and scripts/cluster.sh with three nodes, and with a server that has scripted replies; then lethectl
-(ctl.py), the data of the demo (demo.py), and the scripts for backups (backups.py, remotes.py, restores.py,
-merge_exports.py). The arguments select tests by a part of their name."""
+(ctl.py), the data of the demo (demo.py), and the scripts for backups (backups.py, places.py, remotes.py,
+restores.py, merge_exports.py). The arguments select tests by a part of their name."""
 import contextlib
 import http.server
 import json
@@ -17,6 +17,7 @@ import tempfile
 import threading
 
 from tests.lib import (
+    BIN,
     LETHE_BENCH,
     LETHECTL,
     LETHED,
@@ -35,7 +36,7 @@ from tests.lib import (
     wait_until,
 )
 
-from . import backups, ctl, demo, merge_exports, remotes, restores
+from . import backups, ctl, demo, merge_exports, places, remotes, restores
 from .script_cluster import SCRIPT, ScriptCluster
 
 OPS = os.path.join(ROOT, "scripts", "ops")
@@ -45,6 +46,8 @@ SCRIPTS = ("rolling-restart", "backup", "restore")
 
 def ops(name, *words, server="", token="", **environment):
     """(exit code, standard output, standard error)"""
+    if name != "rolling-restart":  # which works without lethectl
+        environment["PATH"] = f"{BIN}:{os.environ['PATH']}"
     return run([os.path.join(OPS, name), *words], 240, True, LETHE_SERVER=server, LETHE_TOKEN=token, **environment)
 
 
@@ -163,6 +166,13 @@ def test_usage_errors_send_nothing():
             code, out, err = ops(name, *words, server=server.name, BACKUP_PLACE=OPS)
             check(code == 2 and err.startswith(name + ": ") and not out, f"{name} {words}: {code} {out} {err}")
         check(server.requests == [], f"sent: {server.requests}")
+
+
+def test_durations_are_those_of_lethectl():
+    """if that is installed"""
+    words = ("rolling-restart", "--command", "true", "--wait", "1h30m", "--timeout", "500ms")
+    code, _, err = ops(*words, server="127.0.0.1:1", PATH=f"{BIN}:{os.environ['PATH']}")
+    check(code == 3, f"{code} {err}")
 
 
 def test_no_server():
@@ -565,5 +575,7 @@ if __name__ == "__main__":
     runner.run_all(tests_in(vars(demo), "demo."), contextlib.nullcontext)
     runner.run_all(tests_in(vars(merge_exports), "merge_exports."), contextlib.nullcontext)
     runner.run_all(tests_in(vars(backups), "backups."), contextlib.nullcontext)
+    runner.run_all(tests_in(vars(places), "places."), contextlib.nullcontext)
     runner.run_all(tests_in(vars(remotes), "remotes."), remotes.s3_site)
+    runner.run_all(remotes.tests_for_newest_rclone(), remotes.s3_site_with_newest_rclone)
     sys.exit(runner.run_all(tests_in(vars(restores), "restores."), contextlib.nullcontext).finish())

@@ -10,10 +10,10 @@ import json
 import sys
 
 from tests.lib import check, equal, retry
-from tests.lib.guides import YOURS, backup_command, cron_command
+from tests.lib.guides import YOURS, backup_command, blocks_of, cron_command
 from tests.system.docker.engine import run_in_turn
 
-from .machines import Machines
+from .machines import YOU, Machines
 from .run import read_options
 
 PATIENCE = 120
@@ -153,13 +153,19 @@ def monitor(site):
 
 
 def back_up(site):
-    """the commands and the line for cron write a full and a differential backup"""
+    """the commands, the timer and the line for cron write a full and a differential backup"""
     site.follow("back-up.md", without="### S3")
-    site.as_you("rm backups/*")
+    link, enable = (line.removeprefix("$ ") for line in blocks_of("back-up.md", "console")[0].splitlines())
+    site.as_you(link)
+    site.sh(YOURS, f"USER={YOU}; {enable.removeprefix('sudo ')}")
+    site.as_you("lethectl send 2/room-erased secret --from-uid timed")
+    erase(site, "timed")
+    site.sh(YOURS, f"systemctl disable --now lethe-backup@{YOU}.timer && systemctl start lethe-backup@{YOU}")
+
     site.crontab = cron_command("back-up.md")
     site.as_cron(site.crontab)
     site.as_cron(backup_command())
-    site.as_you("lethectl backup verify backups/*.full && lethectl backup verify backups/*.diff")
+    site.as_you("lethectl backup verify backups/*.full && lethectl backup verify $(ls backups/*.diff | tail -n 1)")
 
 
 def lose_a_volume(site):

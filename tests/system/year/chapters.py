@@ -150,7 +150,7 @@ def upgrade(life):
         return site.nodes[0].insist("GET", "/v1/cluster", expect=200).json["feature_level"] > level
 
     wait_until(is_finalized, PATIENCE, "the feature level has risen")
-    os.unlink(site.path("before-upgrade.backup"))
+    os.unlink(site.path("before-upgrade.full"))
 
 
 def restore(life):
