@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from tests.lib import LETHECTL, LETHED, PATIENCE, ROOT, background, check, equal, run, wait_until
 
-from .backups import DOWNLOAD, FULL_DOWNLOAD, ROOM, SCRIPT, Site, in_both_places, new_site
+from .backups import DOWNLOAD, FULL_DOWNLOAD, SCRIPT, Site, in_both_places, new_site
 
 ELSEWHERE = "in another place"
 BEHIND = "lacks the last backup"
@@ -272,14 +272,10 @@ def test_full_disks() -> None:
         site.save()
         site.save()
         erasure = site.erase(site.send("erased"))
-        site.node.stop()
-        site.node.start(extra=[f"--storage-{name}-free-bytes=1000000GiB" for name in ("soft", "hard")]).wait_ready()
-        wait_until(lambda: site.node.ask("DELETE", f"{ROOM}/messages/1").status == 507, PATIENCE, "deletes are refused")
-        for _ in range(2):
-            site.save(error="has no stamp")
+        with site.broken("lethectl", "*--new-stamp*", """echo '{"stamp":null}'"""):
+            for _ in range(2):
+                site.save(error="has no stamp")
         check(site.names(".diff")[-1].startswith("00000004") and not site.is_saved(erasure), site.names(""))
-        site.node.stop()
-        site.node.start().wait_ready()
         check_continues(site)
 
 
