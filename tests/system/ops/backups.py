@@ -532,7 +532,7 @@ def test_times_are_those_of_lethectl():
         for time, cause in (
             ("2h", "needs a minus"),
             ("2030-01-31 14:20", "has no time zone"),
-            ("1 hour", "a time like"),
+            ("yesterday", "a time like"),
         ):
             site.fetch("--before", time, error=cause)
 
