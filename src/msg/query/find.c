@@ -272,7 +272,8 @@ struct id_scan {
     struct bytes *names; /* sorted */
     uint32_t names_count;
     uint64_t wanted[(UINT16_MAX + 1) / 64]; /* a bit for the hash of each name */
-    uint64_t count, bytes, max_bytes; /* the messages that it has passed, and the size of those that it has read */
+    uint64_t count, max_count;              /* of the messages that it passes */
+    uint64_t bytes, max_bytes;              /* of those that it reads */
 };
 
 /* The key is secret, so that a client cannot choose ids that collide. */
@@ -358,14 +359,16 @@ static enum err scan_block(struct id_scan *scan, uint64_t *top, struct why *why)
                   (struct id_block_key){view->heads_epoch, view->slot, view->row.number, *top / ID_BLOCK_SEQS}, &block);
     enum err err = *top < block.known.start || *top > block.known.end ? read_hashes(scan, *top, &block, why) : OK;
 
-    scan->count++; /* so that blocks without messages count too */
-    for (uint64_t seq = *top; err == OK && seq >= block.known.start && scan->picker->next_seq == 0; seq--) {
+    uint64_t seq = *top;
+    for (; err == OK && seq >= block.known.start && scan->count < scan->max_count && scan->picker->next_seq == 0;
+         seq--) {
         uint16_t hash = block.hashes[seq % ID_BLOCK_SEQS];
         scan->count += hash != 0;
         if (scan->wanted[hash / 64] >> hash % 64 & 1)
             err = add_if_named(scan, seq, why);
     }
-    *top = block.next_seq;
+    scan->count++; /* so that blocks without messages count too */
+    *top = seq >= block.known.start ? seq : block.next_seq;
     return err;
 }
 
@@ -387,11 +390,11 @@ static enum err pick_by_scan(struct picker *picker, const struct msg_query *quer
     qsort(scan.names, scan.names_count, sizeof(*scan.names), compare_names); /* for bsearch */
 
     bool wants_one = query->page.limit != 0;
-    uint64_t limit = wants_one ? MIN(query->page.limit, MSG_SCAN_MAX) : MSG_SCAN_MAX;
+    scan.max_count = wants_one ? MIN(query->page.limit, MSG_SCAN_MAX) : MSG_SCAN_MAX;
     uint64_t top = query->number != 0 ? MIN(query->number, view->last_seq) : view->last_seq;
     enum err err = view_load_cutoffs(view, why);
     while (err == OK && view->first_seq != 0 && top >= view->first_seq && picker->next_seq == 0)
-        if (scan.count >= limit || scan.bytes >= scan.max_bytes || (wants_one && picker->messages_count > 0))
+        if (scan.count >= scan.max_count || scan.bytes >= scan.max_bytes || (wants_one && picker->messages_count > 0))
             picker->next_seq = top;
         else
             err = scan_block(&scan, &top, why);
