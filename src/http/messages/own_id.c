@@ -76,6 +76,7 @@ struct finder {
     enum step step;
     uint64_t next_seq; /* where the scan goes on; 0: at the newest message */
     uint64_t scanned;
+    uint64_t deleted_seq; /* by the dedup row. The scan ends there: an import can have stored the id again since */
     /* Of the current step. The first step of the scan goes with STEP_DEDUP, so that both can run on the event loop. */
     struct msg_query queries[2];
     own_id_handler *next;
@@ -145,14 +146,9 @@ static bool ends_with_answer(struct request *req, struct finder *finder, uint32_
     const struct msg_page *page = &answer.page;
     const struct msg_message *match = newest_match(&finder->id, page);
     reply_set_applied_header(req, page->applied_index);
-    if (finder->step == STEP_DEDUP && page->deleted_count > 0) {
-        uint64_t deleted_seq = page->deleted[page->deleted_count - 1].end;
-        if (match == NULL || deleted_seq > match->seq) {
-            go_on_with_seq(req, deleted_seq, /* message */ NULL);
-            return true;
-        }
-    }
-    if (match != NULL) {
+    if (finder->step == STEP_DEDUP && page->deleted_count > 0)
+        finder->deleted_seq = page->deleted[page->deleted_count - 1].end;
+    if (match != NULL && match->seq > finder->deleted_seq) {
         go_on_with_seq(req, match->seq, match);
         return true;
     }
@@ -160,6 +156,11 @@ static bool ends_with_answer(struct request *req, struct finder *finder, uint32_
     if (finder->step == STEP_DEDUP) {
         finder->step = STEP_SCAN;
         return ends_with_answer(req, finder, query + 1);
+    }
+
+    if (finder->deleted_seq != 0 && page->next_seq <= finder->deleted_seq) {
+        go_on_with_seq(req, finder->deleted_seq, /* message */ NULL);
+        return true;
     }
 
     if (!page->more)

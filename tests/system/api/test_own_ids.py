@@ -90,6 +90,17 @@ def test_a_search_that_gives_up_changes_nothing(daemon):
     equal(delete(client, room, **name, max_scanned=100, sent_before=first["timestamp"] + 1)["deleted_count"], 1)
 
 
+def test_an_id_that_an_import_has_stored_again_is_found(daemon):
+    client, room, name = Client(daemon), (2, "own-ids-again"), {"client_msg_no": "back", "from_uid": "ann"}
+    first = client.send(room, "old", timestamp=1600000000000, **name)
+    delete(client, room, **name)
+    again = {"payload": "again", "message_seq": 2, "timestamp": first["timestamp"] + 1, **name}
+    client.post(path_of(room) + "/messages:batch", {"messages": [again]}, expect=200)
+    equal(len(client.page(room)["messages"]), 1)
+    equal(find(client, room, **name)["payload"], "again")
+    equal(delete(client, room, **name)["deleted_count"], 1)
+
+
 def test_an_expired_message_is_not_found(daemon):
     client, room, name = Client(daemon), (2, "own-ids-expired"), {"client_msg_no": "brief"}
     client.send(room, "secret", from_uid="ann", ttl="1s", timestamp=seconds_ago(60), **name)
