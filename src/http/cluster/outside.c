@@ -78,17 +78,18 @@ static bool starts_schedule(enum outside_step step)
     return step == OUTSIDE_START_SCHEDULE || step == OUTSIDE_ISSUE_STAMP;
 }
 
-/* Decides whether a run may continue a place of backups (struct stamps). Errors: ERR_CONFLICT */
+/* Decides whether a run may continue a place of backups (struct stamps). A cluster that was set back is named
+ * first, because it may also have forgotten that the schedule has moved. Errors: ERR_CONFLICT */
 static enum err check_place_fits(const struct wanted_change *wanted, const struct outside *outside, struct why *why)
 {
     const struct stamps stamps = outside_stamps(outside, wanted->change.saved.cluster);
-    if (outside->has_schedule && outside->place != wanted->change.place)
-        return why_set(why, ERR_CONFLICT, "certificates wait for the backups in another place");
     if (wanted->place_stamp > stamps.issued)
         return why_set(why, ERR_CONFLICT,
                        "the cluster does not know the newest backup of this place: %sit was restored or set back to an "
                        "older state",
                        outside->has_schedule ? "" : "its schedule was ended, or ");
+    if (outside->has_schedule && outside->place != wanted->change.place)
+        return why_set(why, ERR_CONFLICT, "certificates wait for the backups in another place");
     if (wanted->place_stamp < stamps.saved)
         return why_set(why, ERR_CONFLICT,
                        "this place lacks the last backup of the schedule: it is an older copy, or has lost files");
