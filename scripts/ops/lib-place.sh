@@ -150,11 +150,12 @@ lock() {
 
 # ---- what a remote keeps ----
 
-# kind_of PLACE: prints s3, files (a file system, also behind SFTP), or what rclone calls any other remote
+# kind_of PLACE: prints files (a file system, also behind SFTP), s3, or what rclone calls any other remote. rclone does
+# not tell the type. Other services with buckets and commands pass for s3 here, but only S3 answers versioning_of.
 kind_of() {
     remote backend features "$1" >"$ops_dir/features" || die 1 "cannot use $1"
-    jq -r '.String | if test("^S3 ") then "s3" elif test("^(Local file system |sftp://)") then "files" else . end' \
-        "$ops_dir/features"
+    jq -r 'if .Features.IsLocal or (.String | startswith("sftp://")) then "files"
+        elif .Features.BucketBased and .Features.Command then "s3" else .String end' "$ops_dir/features"
 }
 
 # versioning_of PLACE: prints Enabled, Suspended or Unversioned. For the last, some servers send an empty status. From
@@ -175,7 +176,8 @@ check_remote() {
     [ "$is_missing" = 0 ] || remote mkdir --s3-no-check-bucket=false "$place" ||
         die 1 "the bucket of $place does not exist"
     versioning=$(versioning_of "$place") ||
-        die 1 "cannot tell whether $place keeps removed backups. The key needs the right s3:GetBucketVersioning"
+        die 1 "cannot tell whether $place keeps removed backups. It must be a remote of the type s3, and the key" \
+            "needs the right s3:GetBucketVersioning"
     [ "$versioning" = Unversioned ] ||
         die 1 "$place keeps removed backups, with their deleted messages: its versioning is $versioning." \
             "Use a bucket that has never had versioning or an object lock"

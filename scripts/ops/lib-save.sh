@@ -98,12 +98,23 @@ refuse() {
         "back-up.md"
 }
 
+# An empty folder may be the mount point of a missing disk, so an unattended run makes a first backup only in a bucket.
+may_begin() {
+    [ "$mode" = if-due ] || return 0
+    is_remote || return 1
+    place_kind=$(kind_of "$place") || exit 1
+    [ "$place_kind" != files ]
+}
+
 # Like fits, for a place that may have no identity yet. That is written first, so that the cluster never waits for a
 # place that does not exist. It stays only if the cluster takes it.
 begins_or_fits() {
     read_identities
     new_identity='' fitting=0
     if [ -z "$identities" ]; then
+        refusal='it has no backups. Its disk is not mounted, or the schedule is in another place, or the first backup'
+        refusal="$refusal is still to be made, without --if-due"
+        [ -n "$newest" ] || may_begin || return 1
         refusal='certificates wait for the backups in another place, or this one has lost its hidden file .place-ID'
         [ "$mode$has_recorded_schedule" != if-duetrue ] || return 1
         [ "$place_stamp" = 0 ] || { refusal='the place has lost its hidden file .place-ID' && return 1; }
@@ -244,7 +255,9 @@ discard_at_exit() {
 
 # Exits with 4 if the backup is saved, but has released nothing because of another one.
 try_differential() (
-    if ! lock diff --nonblock; then
+    if [ "$mode" = replace ]; then
+        lock diff || die 1 "cannot lock $place"
+    elif ! lock diff --nonblock; then
         [ "$mode" = if-due ] || die 1 "the previous differential backup to $place is still running"
         exit 0
     fi

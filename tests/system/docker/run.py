@@ -583,7 +583,7 @@ def saves_and_restores(one):
     """the commands of README.md restore a full backup, without what a differential one knows as deleted"""
     with tempfile.TemporaryDirectory() as saved:
         os.chmod(saved, 0o777)  # for the user of the containers
-        one.follow_readme("Backups", SAVED=saved)
+        one.follow_readme("The first backup", SAVED=saved)
         one.delete(1, CHANNELS[3], 20, 22)
         one.sh(f'cd "{os.path.dirname(COMPOSE_FILE)}"\n' + commands_of("Backups").replace(" --if-due", ""), SAVED=saved)
         one.follow_readme(

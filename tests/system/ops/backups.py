@@ -311,7 +311,7 @@ def saves_for_erasures(site):
     """--if-due saves after five minutes, and for an erasure; a run beside another does nothing, and says nothing"""
     for text in ("first", "second", "stays"):
         site.send(text)
-    with site.paused(FULL_DOWNLOAD, "--if-due"):
+    with site.paused(FULL_DOWNLOAD):
         erasure = site.erase(1)  # too late for the first backup
         site.save("--if-due")
     check(not site.is_saved(erasure), "the first backup releases a later erasure")

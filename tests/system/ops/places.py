@@ -92,6 +92,8 @@ def killed_runs(site: Site, *flags: str) -> Iterator[None]:
 
 def moved_and_copied(site: Site) -> None:
     site.send("stays")
+    site.save("--if-due", error="is not mounted")  # without a schedule, nothing shows a missing mount
+    equal(os.listdir(site.place), [], "what the timer has written")
     site.save()
     swap(site, "disk")  # it is not mounted
     check_refused(site, ELSEWHERE)
@@ -136,6 +138,7 @@ def test_the_schedule_moves() -> None:
         site.send("stays")
         seq = site.send("erased")
         site.save()
+        snapshot(site)
 
         # Two machines of 0.2.0 that began at the same time have made two identities.
         (site.place / f".place-{'0' * 32}").touch()
@@ -160,8 +163,19 @@ def test_the_schedule_moves() -> None:
         run([LETHECTL, "backup", "end-schedule", "--yes", "--server", site.node.address])
         check_refused(site, "its schedule was ended")
 
+        set_back(site)  # to before the move
+        site.save("--if-due", error=SET_BACK)
 
-def test_two_first_runs() -> None:
+        # The timer can take the lock as soon as the place fits.
+        held = site.folder / "held"
+        timer = f'flock "{site.place}/.diff.lock" sh -c \'touch "{held}"; sleep 1\' >/dev/null 2>&1 &'
+        with site.broken(
+            "lethectl", "*end-schedule*", f'{timer} until [ -e "{held}" ]; do sleep 0.05; done; real "$@"'
+        ):
+            site.run("save", "--replace", "--yes")
+
+
+def test_two_first_runs_nightly() -> None:
     """in one place, both succeed; in two, the later one leaves nothing"""
     for is_same in (True, False):
         with new_site(is_remote=False) as site:
@@ -223,7 +237,7 @@ def cluster_is_set_back(site: Site) -> None:
 test_set_back_in_a_folder, test_set_back_at_a_remote_nightly = in_both_places(cluster_is_set_back)
 
 
-def test_set_back_during_a_run() -> None:
+def test_set_back_during_a_run_nightly() -> None:
     """the download has what the cluster has lost, so it is not kept"""
     with new_site(is_remote=False) as site:
         site.send("stays")
@@ -266,7 +280,7 @@ def test_a_restored_cluster() -> None:
         check_continues(site, "stays")
 
 
-def test_full_disks() -> None:
+def test_full_disks_nightly() -> None:
     """the node issues no stamp: the backup is kept, releases nothing, and the place still fits"""
     with new_site(is_remote=False) as site:
         site.save()
@@ -328,7 +342,7 @@ def test_kills_while_the_schedule_moves_nightly() -> None:
         check_continues(site, "stays")
 
 
-def test_a_kill_and_then_a_set_back() -> None:
+def test_a_kill_and_then_a_set_back_nightly() -> None:
     """the run goes on only if the killed one has left no backup"""
     with new_site(is_remote=False) as site:
         site.save()
@@ -356,10 +370,13 @@ def test_the_command_of_the_timer() -> None:
         home.mkdir()
         (site.folder / "lethe.env").write_text("export BACKUP_PLACE=place\n")
         (home / ".lethe-backup.env").symlink_to(site.folder / "lethe.env")
+        site.save()
+        erasure = site.erase(site.send("first"))
         run(command, 240, cwd=home, **site.environment | {"BACKUP_PLACE": ""})
+        check(site.is_saved(erasure), "the command has saved no backup")
         with site.broken("curl", "*", "exit 1"):
             site.save("--if-due")
-        equal(len(site.names(".full") + site.names(".diff")), 1, "the backups")
+        equal(len(site.names(".full") + site.names(".diff")), 2, "the backups")
 
         with site.at(1).broken("timeout", "*60\\ cat", "real 0.2 cat"), site.paused(FULL_DOWNLOAD, "--if-due"):
             erasure = site.erase(site.send("erased"))

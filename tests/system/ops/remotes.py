@@ -102,15 +102,15 @@ def s3_site(rclone=None):
         try:
             s3.use(s3.new_bucket() + "/place")
             site.send("kept")
-            site.save()
+            site.save("--if-due")  # as on Kubernetes
             yield site, s3
         finally:
             relay.shutdown()
 
 
 def tests_for_newest_rclone() -> dict:
-    """All with FULL=1, and otherwise those that read its output and its errors."""
-    tests, quick = tests_in(globals(), "newest_rclone."), ("save_and_restore", "keep_removed_files", "google")
+    """All with FULL=1, and otherwise the one that reads its output and its errors."""
+    tests, quick = tests_in(globals(), "newest_rclone."), "save_and_restore"
     return {name: test for name, test in tests.items() if os.environ.get("FULL") == "1" or name.endswith(quick)}
 
 
@@ -131,7 +131,7 @@ def test_save_and_restore(site, s3):
         site.save(error="AccessDenied")
 
 
-def test_soft_delete_of_google(site, s3):
+def test_soft_delete_of_google_nightly(site, s3):
     s3.vendor = "google"
     site.save("--full", error="Turn off the soft delete")
     site.environment["BACKUP_SOFT_DELETE"] = "off"
