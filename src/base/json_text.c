@@ -84,6 +84,7 @@ enum { DEPTH_MAX = 80 }; /* above that of any payload */
 struct walk {
     const uint8_t *at, *end;
     struct buf form, scratch;
+    uint64_t values_count, values_max;
 };
 
 static bool skip(struct walk *walk, uint8_t c)
@@ -182,7 +183,7 @@ static bool add_object(struct walk *walk, int depth)
 /* Returns false if the text is not JSON. */
 static bool add_value(struct walk *walk, int depth)
 {
-    if (depth > DEPTH_MAX)
+    if (depth > DEPTH_MAX || ++walk->values_count > walk->values_max)
         return false;
     if (skip(walk, '"'))
         return add_string(walk);
@@ -200,11 +201,13 @@ static bool add_value(struct walk *walk, int depth)
     return true;
 }
 
-static bool hash_value(struct bytes text, struct hash128 *ret)
+/* Gives up after *values_count values, and sets that to the number that it has read. */
+static bool hash_value(struct bytes text, uint64_t *values_count, struct hash128 *ret)
 {
-    struct walk walk = {text.data, text.data + text.len, BUF_INIT, BUF_INIT};
+    struct walk walk = {text.data, text.data + text.len, BUF_INIT, BUF_INIT, .values_max = *values_count};
     bool is_json = add_value(&walk, /* depth */ 0) && walk.at == walk.end;
     *ret = hash128_of(buf_bytes(&walk.form), /* key */ 0);
+    *values_count = walk.values_count;
     buf_done(&walk.form);
     buf_done(&walk.scratch);
     return is_json;
@@ -217,7 +220,9 @@ bool json_text_is_same(struct bytes a, struct bytes b)
     struct hash128 hash_a, hash_b;
     if (bytes_is_equal(a, b))
         return true;
-    size_t shorter = MIN(a.len, b.len);
-    return shorter > 0 && MAX(a.len, b.len) <= LENGTH_FACTOR_MAX * shorter + LENGTH_SLACK_BYTES &&
-           hash_value(a, &hash_a) && hash_value(b, &hash_b) && hash128_is_equal(hash_a, hash_b);
+    struct bytes shorter = a.len < b.len ? a : b, longer = a.len < b.len ? b : a;
+    uint64_t values_count = UINT64_MAX; /* the time goes into values, and equal texts have equally many */
+    return shorter.len > 0 && longer.len <= LENGTH_FACTOR_MAX * shorter.len + LENGTH_SLACK_BYTES &&
+           hash_value(shorter, &values_count, &hash_a) && hash_value(longer, &values_count, &hash_b) &&
+           hash128_is_equal(hash_a, hash_b);
 }
