@@ -215,12 +215,14 @@ static void begin_unless_found(struct request *req, const struct msg_message *an
         send_submit(req, &state->send);
 }
 
-/* If the name is taken, another writer may just have stored the answer. */
+/* If a message that is not deleted has the name, another writer may just have stored the answer. */
 static void on_begun(struct request *req, const struct msg_append_result *result)
 {
     struct answering *state = req->state;
     state->tried = *result;
-    if (result->duplicate || result->err == ERR_CLIENT_MSG_NO_REUSED)
+    if (result->duplicate && result->deleted)
+        begin_unless_found(req, /* answer */ NULL);
+    else if (result->duplicate || result->err == ERR_CLIENT_MSG_NO_REUSED)
         find_answer(req);
     else
         send_reply(req, result);

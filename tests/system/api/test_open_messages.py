@@ -368,5 +368,6 @@ def test_writers_that_begin_at_once_get_one_answer(daemon):
         return Client(daemon).post(path_of(room) + "/messages:answer", body).status
 
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
-        for question_seq in range(1, 21):
+        for answer_seq, question_seq in enumerate([*range(1, 8)] * 3, 21):
             equal(sorted(pool.map(begin, [question_seq] * 4)), [201, 409, 409, 409])
+            Client(daemon).delete(f"{path_of(room)}/messages/{answer_seq}", expect=200)
