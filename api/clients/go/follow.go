@@ -63,7 +63,7 @@ func (c *Client) FollowAnswer(answer Answer, options *FollowOptions) *Stream[Ans
 				s.isDone = event.Kind != AnswerText
 				return []AnswerEvent{event}, nil
 			}
-			err = f.update(ctx, end)
+			err = f.update(ctx, answer.FromUID, end)
 		}
 		return nil, err
 	}
@@ -76,7 +76,7 @@ type follower struct {
 	known Message // what the caller has
 }
 
-func (f *follower) update(ctx context.Context, end time.Time) error {
+func (f *follower) update(ctx context.Context, sender string, end time.Time) error {
 	f.tail.heartbeat = time.Until(end)
 	events, err := f.tail.read(ctx)
 	for _, event := range events {
@@ -84,7 +84,11 @@ func (f *follower) update(ctx context.Context, end time.Time) error {
 			if event.Message.Seq == f.known.Seq {
 				f.message = event.Message
 			}
-		} else if event.Kind != EventHeartbeat && (event.Kind != EventMessage || f.known.Seq == 0) {
+		} else if event.Kind == EventMessage {
+			if f.known.Seq == 0 && event.Message.FromUID == sender {
+				f.tail = nil
+			}
+		} else if event.Kind != EventHeartbeat {
 			f.tail = nil
 		}
 	}

@@ -108,14 +108,14 @@ class Talk:
         events = (call or self.call)("follow_answer", self.channel, self.seq, from_uid="bot", **options)
         return [one.get("message", {}).get("payload") or one.get("text", one["event"]) for one in events]
 
-    def follow_through(self, *steps, **options):
+    def follow_through(self, *steps, requests=None, **options):
         """Takes the next step whenever the reader has read all that there is, and waits for more."""
         steps = list(steps)
 
         def fault_for(_method, target, _body):
             return after(steps.pop(0)) if steps and "wait=" in target else None
 
-        with proxied(self.nodes, self.call, fault_for=fault_for):
+        with proxied(self.nodes, self.call, requests, fault_for=fault_for):
             return self.follow(**options)
 
 
@@ -219,8 +219,11 @@ def test_a_reader_gets_the_text_so_far_and_then_each_piece(nodes, call):
     steps = [lambda: talk.append(seq, 2, "c"), lambda: talk.append(seq, 3, "d", "close")]
     equal(talk.follow_through(*steps), ["ab", "abc", "abcd"])
 
-    talk = Talk(nodes, call, "early")
-    equal(talk.follow_through(lambda: talk.begin("a"), lambda: talk.append(2, 1, "b", "close"), wait=60), ["a", "ab"])
+    # What others write meanwhile does not make it search again.
+    talk, requests = Talk(nodes, call, "early"), []
+    steps = [lambda: talk.begin("x", from_uid="eve"), lambda: talk.begin("a"), lambda: talk.append(3, 1, "b", "close")]
+    equal(talk.follow_through(*steps, requests=requests, wait=60), ["a", "ab"])
+    equal(sum(":answer" in request[1] for request in requests), 2)
 
 
 @also_in_a_browser

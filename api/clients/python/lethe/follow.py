@@ -36,7 +36,7 @@ class Follower(Source[AnswerEvent]):
     def __init__(self, answer: Answer, wait: float, heartbeat: float) -> None:
         self.answer, self.begins_by = answer, time.monotonic() + seconds("wait", wait)
         self.heartbeat = seconds("heartbeat", heartbeat, 0.001)
-        self.tail: Tail | None = None
+        self.tail: Tail | None = None  # None: the server must be asked again
         self.seq, self.text = 0, ""  # what the caller has
 
     async def read(self, stop: Stop) -> list[AnswerEvent]:
@@ -51,8 +51,11 @@ class Follower(Source[AnswerEvent]):
                 if change["event"] == "edit" and change["message"].get("state") != "abandoned":
                     if change["message"]["message_seq"] == self.seq:
                         answer.message = change["message"]
-                elif change["event"] != "heartbeat" and (change["event"] != "message" or not self.seq):
-                    self.tail = None  # asks the server again
+                elif change["event"] == "message":
+                    if not self.seq and change["message"].get("from_uid") == answer.name["from_uid"]:
+                        self.tail = None
+                elif change["event"] != "heartbeat":
+                    self.tail = None
 
     def event(self, is_due: bool) -> AnswerEvent | None:
         message, known = self.answer.message, self.text

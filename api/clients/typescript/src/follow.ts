@@ -62,7 +62,9 @@ export class Follower implements Source<AnswerEvent> {
       for (const change of await this.tail.read(signal, end)) {
         if (change.event === "edit" && change.message.state !== "abandoned") {
           if (change.message.message_seq === this.known?.message_seq) answer.message = change.message;
-        } else if (change.event !== "heartbeat" && (change.event !== "message" || !this.known)) {
+        } else if (change.event === "message") {
+          if (!this.known && change.message.from_uid === answer.options.fromUid) this.tail = undefined;
+        } else if (change.event !== "heartbeat") {
           this.tail = undefined; // asks the server again
         }
       }
