@@ -163,20 +163,27 @@ class Commands:
 
     def _remove_empty_rooms(self) -> int:
         """Brings the deletion of a whole room to Lethe. Returns for how many rooms that has failed."""
+        emptied_count = 0
 
         def remove(room: Room) -> list[str]:
+            nonlocal emptied_count
             name = self._name_of(room)
             if not self.rooms.forget(room, name):
                 if not room.owns_channel:  # it has just got its first message
                     return []
+                had_messages = room.channel is not None and self.channels.state(room.channel)["message_count"] > 0
                 if lines := self.rooms.move(room, "both"):
                     return lines
+                emptied_count += had_messages
                 if not self.rooms.forget(room, name):
                     return []
             self.listed.execute("DELETE FROM rooms WHERE name = ?", [room.name])
             return []
 
-        return self._each("removing", "size = 0 AND store <> 'lethe'", remove)
+        failed_count = self._each("removing", "size = 0 AND store <> 'lethe'", remove)
+        if emptied_count:
+            self.progress.say(f"emptied {counted(emptied_count, 'channel')}, whose room lethe_messages no longer shows")
+        return failed_count
 
     def _move(self, condition: str, store: str) -> tuple[int, int]:
         """Moves the rooms that pass the check. Returns how many have moved, and how many have failed."""

@@ -82,7 +82,11 @@ class Dependents:
         """A table that gives each message its id or its time has a row for each. So has one that gives the body."""
         query = "SELECT attname, attnum FROM pg_attribute WHERE attrelid = 'lethe_messages'::regclass"
         numbers: dict[str, int] = {name: number for name, number in self.connection.execute(query)}
-        key, time, body = (self._source_of(numbers[name]) for name in ("id", "sent_at", "body"))
+        try:
+            with self.connection.transaction():
+                key, time, body = (self._source_of(numbers[name]) for name in ("id", "sent_at", "body"))
+        except psycopg.errors.InsufficientPrivilege:  # the view reads a schema that only its owner may use
+            return []
         return list({key, time, body} - {0}) if key or time else []
 
     def obstacles(self) -> list[str]:

@@ -70,6 +70,32 @@ def test_reactions_outlive_the_finish_and_go_with_their_messages(servers: Server
         chat.lethe.remove_consumer(f"reactions-{chat.type}")
 
 
+def test_a_reaction_follows_its_message_to_another_room(servers: Servers) -> None:
+    with small_chat(servers, (1, 2, 3), is_moved=True) as chat:
+        chat.sql("CREATE TABLE reactions (message bigint REFERENCES messages)")
+        chat.sql("INSERT INTO reactions VALUES (%s), (%s)", add_row(chat, 1), add_row(chat, 3))
+        for change in "", "UPDATE messages SET room = 2 WHERE id > 9":
+            chat.sql(f"UPDATE lethe_rooms SET store = 'postgres'; {change}")
+            chat.mover("move")
+        chat.sql(KEY_ANEW)
+        wanted = [(10, chat.channel(2), 4), (11, chat.channel(2), 5)]
+        equal(chat.sql("SELECT * FROM reactions ORDER BY 1"), wanted)
+
+
+def test_the_view_reads_a_schema_that_only_its_owner_may_use(servers: Servers) -> None:
+    with small_chat(servers) as chat:
+        chat.admin.execute(
+            """CREATE SCHEMA auth; CREATE TABLE auth.users (id text); DROP VIEW lethe_messages;
+               CREATE VIEW lethe_messages AS SELECT room, m.id, m.id AS position, sender, sent_at, body
+               FROM messages m LEFT JOIN auth.users u ON u.id = sender;
+               GRANT SELECT ON lethe_messages TO chat"""
+        )
+        chat.sql("CREATE TABLE reactions (message bigint REFERENCES messages)")
+        chat.mover("check", says=["reactions_message_fkey", "6 messages in 2 rooms can move"])
+        chat.sql("DROP TABLE reactions")
+        chat.mover("finish", "--yes", says=["all rooms are in Lethe"])
+
+
 def test_only_keys_to_the_messages_keep_a_move_from_finishing(servers: Servers) -> None:
     schema = """
         CREATE TABLE users (id int PRIMARY KEY);
@@ -181,7 +207,7 @@ def test_a_new_room_takes_the_channel_of_a_deleted_one(servers: Servers) -> None
         chat.mover("move")
         chat.sql("DELETE FROM messages WHERE room = 11")
         chat.do("send", 1, "ann", "again")
-        chat.mover("move", says=["2 in both"])
+        chat.mover("move", says=["emptied 1 channel", "2 in both"])
         equal(chat.check_equal(), 4)
 
 
