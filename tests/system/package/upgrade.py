@@ -11,7 +11,7 @@ import pathlib
 import re
 import sys
 
-from tests.lib import check, equal, retry
+from tests.lib import equal, retry, wait_until
 from tests.lib.guides import YOURS
 from tests.system.docker.engine import run_in_turn
 
@@ -25,17 +25,23 @@ FINALIZE = "## 3. Finalize the upgrade"
 
 
 def backups(site):
-    return set(site.as_you("cd backups; ls *.full *.diff", may_fail=True).split())
+    return {name for name in site.as_you("ls backups").split() if name.endswith((".full", ".diff"))}
 
 
 def check_saves(site):
-    """After a send and a delete, the schedule adds a backup, and keeps the full ones. A trial restore succeeds."""
+    """After a send and an erasure, the schedule adds a backup, and keeps the full ones. A trial restore succeeds."""
     send(site)
     delete_oldest(site)
     before = backups(site)
-    site.as_cron(site.crontab)
+    # Only an erasure makes a backup due at once. `lethectl erase` would need nodes of its own version.
+    site.as_you("lethectl send 2/room-due secret && lethectl delete 2/room-due --all --erase --yes")
+
+    def saves():
+        site.as_cron(site.crontab)
+        return backups(site) - before
+
+    wait_until(saves, PATIENCE, "the schedule adds a backup")
     after = backups(site)
-    check(after - before, f"no new backup: {after}")
     equal({name for name in before - after if name.endswith(".full")}, set(), "the full backups that were removed")
     site.as_you(
         "/usr/share/lethe/ops/backup fetch trial; lethed restore --from trial --data-dir trial/data --yes; rm -r trial"
