@@ -109,12 +109,11 @@ static enum err make_contents(const char *path, struct buf *ret_file, struct why
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* The keys contain names, which a purge must erase. So unlike file_write_atomic, this uses a temporary name that
- * RocksDB removes after a crash. */
+/* Like file_write_atomic, but with another temporary name. */
 static enum err replace_file(const char *db_dir, const char *path, struct bytes contents, struct why *why)
 {
     int fd;
-    char *temporary = store_path_in(db_dir, "000000.dbtmp");
+    char *temporary = store_path_in(db_dir, ROCKS_MANIFEST_TEMPORARY);
     enum err err = file_open(temporary, O_WRONLY | O_CREAT | O_TRUNC, 0644, &fd, why);
     if (err == OK) {
         err = file_pwrite(fd, contents, /* offset */ 0, why);

@@ -8,6 +8,7 @@
 #include "fixture.h"
 #include "store/internal.h"
 #include "store/rocks.h"
+#include "store/rocks_manifest.h"
 #include "store/rocks_records.h"
 #include "sys/file.h"
 
@@ -140,6 +141,20 @@ START_TEST(a_damaged_manifest_stays_damaged)
 }
 END_TEST
 
+START_TEST(what_a_crash_leaves_of_the_replacement_is_removed)
+{
+    struct site site;
+    open_with_tables(&site);
+    fixture_close(&site.f);
+    char *leftover = store_path_in(site.f.dir, "db/" ROCKS_MANIFEST_TEMPORARY);
+    assert_ok(file_write_atomic(leftover, TEXT("room"), 0600, NULL));
+    fixture_reopen(&site.f);
+    ck_assert(!file_is_there(leftover));
+    free(leftover);
+    check_and_close(&site);
+}
+END_TEST
+
 /* A compaction of many tables has a long record. A batch in the write-ahead log has the same format. */
 START_TEST(a_record_of_several_blocks_is_replaced)
 {
@@ -179,5 +194,6 @@ END_TEST
 Suite *suite_manifest(void)
 {
     return UNIT_SUITE("manifest", 60, a_close_leaves_no_key_that_7_8_refuses, what_a_crash_of_9_leaves_is_no_damage,
-                      a_damaged_manifest_stays_damaged, a_record_of_several_blocks_is_replaced);
+                      a_damaged_manifest_stays_damaged, what_a_crash_leaves_of_the_replacement_is_removed,
+                      a_record_of_several_blocks_is_replaced);
 }
