@@ -12,6 +12,7 @@ import tempfile
 import threading
 import types
 import urllib.parse
+from typing import Any
 
 from tests.lib import LETHED, PATIENCE, Daemon, check, equal, retry, run, wait_until
 from tests.lib.search import find, read_files
@@ -320,6 +321,25 @@ def test_another_writer_overtakes_a_request(nodes, call):
         with proxied(nodes, call, fault_for=once(lambda *request: has_text(request[2], word), after(step))):
             equal(talk.answer("mine"), ["Conflict", "answer_in_progress"], word)
         equal(talk.states(), [("other", "open")], word)
+
+
+@also_in_a_browser
+def test_a_second_copy_of_the_begin_is_no_other_writer(nodes: Any, call: Any) -> None:
+    """Only a browser sends one. An answer that was open before stays that of its writer, also without text."""
+    talk = Talk(nodes, call, "begun-twice")
+
+    def twice(forward: Any) -> Any:
+        if isinstance(call, BrowserDriver):
+            forward()
+        return forward()
+
+    with proxied(nodes, call, fault_for=once(lambda *request: has_text(request[2], '"open"'), twice)):
+        talk.answer("mine")
+    equal(talk.states(), [("mine", None)], talk.outcome)
+
+    talk = Talk(nodes, call, "begun-before")
+    talk.begin()
+    equal((talk.answer(FAIL), talk.states()), (["Conflict", "answer_in_progress"], [("", "open")]))
 
 
 def test_what_arrives_within_a_clear_goes_too(nodes, call):

@@ -43,7 +43,10 @@ async function begin(answer: Answer, options: StreamAnswerOptions, lease: number
   const { timestamp } = writes.messageBody({ payload: "", fromUid: options.fromUid, timestamp: options.timestamp }, "");
   const body = { ...answer.name, payload: "", state: "open", lease: durationOf(lease), timestamp };
   const [path, retryBody] = [answer.path + ":answer", { ...body, resume: true }];
-  const call: Call = { method: "POST", path, body, retryBody, expect: "message_seq", signal: late };
+  const read: Call = { method: "GET", path, query: answer.name, expect: "position", signal: options.signal };
+  const before = await writes.readBefore(answer.net, read);
+  const first = before && !before.message ? retryBody : body; // a second copy must take the answer of the first one
+  const call: Call = { method: "POST", path, body: first, retryBody, expect: "message_seq", signal: late };
   const reply = await answer.net.call(call, new Attempts(answer.net, options.signal, WRITE)).catch((error) => {
     throw refusalOf(error);
   });
