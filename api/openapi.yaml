@@ -212,7 +212,7 @@ paths:
         content:
           application/json:
             schema:
-              $ref: '#/components/schemas/SendRequest'
+              $ref: '#/components/schemas/NewMessage'
             example:
               payload: hello
               from_uid: u1
@@ -3049,16 +3049,7 @@ paths:
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
-          description: The certificate.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/Certificate'
+          $ref: '#/components/responses/ErasureCertificate'
         default:
           $ref: '#/components/responses/Error'
   /v1/jobs:
@@ -4197,7 +4188,7 @@ components:
       - utf8
       - json
       - base64
-    NewMessage:
+    MessageMembers:
       type: object
       description: An optional member that is null counts as absent. So it does in any item of a batch.
       properties:
@@ -4249,9 +4240,9 @@ components:
           description: While the message is open, it is deleted together with this one, which must exist.
       required:
       - payload
-    SendRequest:
+    NewMessage:
       allOf:
-      - $ref: '#/components/schemas/NewMessage'
+      - $ref: '#/components/schemas/MessageMembers'
       - type: object
         properties:
           lease:
@@ -4501,7 +4492,7 @@ components:
           $ref: '#/components/schemas/ImportPosition'
     NewChannelMessage:
       allOf:
-      - $ref: '#/components/schemas/NewMessage'
+      - $ref: '#/components/schemas/MessageMembers'
       - type: object
         properties:
           channel_type:
@@ -7288,7 +7279,7 @@ components:
       - warnings
     BatchMessage:
       allOf:
-      - $ref: '#/components/schemas/NewMessage'
+      - $ref: '#/components/schemas/MessageMembers'
       - $ref: '#/components/schemas/OriginalMembers'
     BatchChannelMessage:
       allOf:
@@ -8569,6 +8560,18 @@ components:
           format: int64
           description: at least 1
   responses:
+    # Without a name of its own, this reply would rename the type that ogen generates for getJobCertificate.
+    ErasureCertificate:
+      description: The certificate.
+      headers:
+        X-Request-Id:
+          $ref: '#/components/headers/RequestId'
+        Lethe-Node:
+          $ref: '#/components/headers/Node'
+      content:
+        application/json:
+          schema:
+            $ref: '#/components/schemas/Certificate'
     Error:
       description: >-
         The request failed; `code` tells why. 503: the request was not applied; it can be repeated after

@@ -132,7 +132,7 @@ def test_parameters(daemon):
 def test_pages_are_json(daemon):
     contract = contract_of(daemon)
     for _, path, operation in operations(contract):
-        offers = operation["responses"].get("200", {}).get("content", {})
+        offers = contract.resolve(operation["responses"].get("200", {})).get("content", {})
         check("limit" not in query_of(contract, operation) or "application/x-ndjson" not in offers, path)
 
 

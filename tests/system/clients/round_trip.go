@@ -26,7 +26,7 @@ func main() {
 	const kind, id = 2, "from/go"
 	const seq int64 = 1
 	const reason = "round trip"
-	message := lethe.SendMessageJSONRequestBody{Payload: "hello", ClientMsgNo: new("go-1")}
+	message := lethe.NewMessage{Payload: "hello", ClientMsgNo: new("go-1")}
 	sent, err := client.SendMessageWithResponse(ctx, kind, id, nil, message)
 	check(err == nil && sent.JSON201 != nil && sent.JSON201.MessageSeq == 1, "send", sent.Body, err)
 	again, err := client.SendMessageWithResponse(ctx, kind, id, nil, message)

@@ -42,5 +42,5 @@ func main() {
 
 	second := must(ogen.NewClient(address, anyToken{}))
 	save(must(second.GetCertificate(ctx, ogen.GetCertificateParams{DeleteID: deleteID})).(*ogen.CertificateHeaders).Response)
-	save(must(second.GetJobCertificate(ctx, ogen.GetJobCertificateParams{JobID: jobID})).(*ogen.GetErasureCertificateOKHeaders).Response)
+	save(must(second.GetJobCertificate(ctx, ogen.GetJobCertificateParams{JobID: jobID})).(*ogen.GetJobCertificateOKHeaders).Response)
 }
