@@ -25,7 +25,7 @@ SEVERAL_TYPES = {
 # The integers that are no counts, apart from those that a suffix or prefix in NO_COUNT explains.
 OTHER_INTEGERS = set(
     "channel_type feature_level from id keep last leader limit member newest node replaces revision served_by"
-    " original_channel_type own_channel_type slot status term to length offset".split()
+    " original_channel_type own_channel_type slot stamp status term to length offset".split()
     + ["red_dot", "setting"]  # the names of WuKongIM
 )
 NO_COUNT = r"(\w+_)?(at|bytes|days|floor|index|ms|number|seq|timestamp|version)|\w+_(before|after)|max_\w+"

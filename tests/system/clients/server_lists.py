@@ -7,7 +7,7 @@ a URL with a scheme as a browser does."""
 import json
 import os
 
-from tests.lib import ROOT, equal, run
+from tests.lib import BIN, ROOT, equal, run
 from tests.lib.go import go_in
 from tests.lib.programs import CLIENT_PYTHON
 
@@ -45,7 +45,7 @@ READERS = {
     "python": lambda lists: run([CLIENT_PYTHON, "-c", PYTHON, *lists])[1],
     "typescript": lambda lists: run(["node", "--input-type=module", "-e", TYPESCRIPT, *lists])[1],
     "go": lambda lists: go_in(os.path.join(HERE, "go"), "run", "./lists", *lists, **FLAGS),
-    "sh": lambda lists: run(["sh", "-c", SH, "sh", *lists])[1],
+    "sh": lambda lists: run(["sh", "-c", SH, "sh", *lists], PATH=f"{BIN}:{os.environ['PATH']}")[1],
 }
 
 

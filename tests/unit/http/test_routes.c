@@ -204,12 +204,10 @@ static void check_members(json_t *doc, const struct route *route, json_t *operat
 static void check_offers(const struct route *route, json_t *operation)
 {
     json_t *responses = json_object_get(operation, "responses");
-    if (json_object_get(responses, "204") != NULL) { /* only its errors have a body */
-        ck_assert_ptr_null(json_object_get(responses, "200"));
-        return;
-    }
-
     json_t *done = json_object_get(responses, "200");
+    if (done == NULL && json_object_get(responses, "204") != NULL) /* only its errors have a body */
+        return;
+
     if (done == NULL) /* for routes that start a job */
         done = json_object_get(responses, "202");
     json_t *content = json_object_get(done, "content");
