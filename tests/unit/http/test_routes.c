@@ -201,7 +201,7 @@ static void check_members(json_t *doc, const struct route *route, json_t *operat
     }
 }
 
-static void check_offers(const struct route *route, json_t *operation)
+static void check_offers(json_t *doc, const struct route *route, json_t *operation)
 {
     json_t *responses = json_object_get(operation, "responses");
     json_t *done = json_object_get(responses, "200");
@@ -210,7 +210,7 @@ static void check_offers(const struct route *route, json_t *operation)
 
     if (done == NULL) /* for routes that start a job */
         done = json_object_get(responses, "202");
-    json_t *content = json_object_get(done, "content");
+    json_t *content = json_object_get(resolve(doc, done), "content");
     size_t offers = 0;
     for (; offers < ROUTE_OFFERS_MAX && route->offers[offers] != MEDIA_NONE; offers++) {
         char type[64];
@@ -251,7 +251,7 @@ START_TEST(all_routes_are_described)
         check_parameters(doc, &routes[i], operation);
         check_body(&routes[i], operation);
         check_members(doc, &routes[i], operation);
-        check_offers(&routes[i], operation);
+        check_offers(doc, &routes[i], operation);
         check_access(&routes[i], operation);
     }
     json_decref(doc);
