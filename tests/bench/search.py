@@ -7,9 +7,11 @@ docs/benchmarks.md describes the method.
 """
 import argparse
 import concurrent.futures
+import contextlib
 import dataclasses
 import glob
 import json
+import os
 import random
 import statistics
 import string
@@ -181,6 +183,12 @@ def beside_sends(nodes: Nodes, corpus: Corpus) -> None:
             stop.set()
     for searcher in searchers:
         searcher.result()
+
+    # The delay that the machine itself adds when it has no idle core, as a virtual one can.
+    with contextlib.ExitStack() as stack:
+        for _ in os.sched_getaffinity(0):
+            stack.enter_context(lib.background(["chrt", "--idle", "0", "sh", "-c", "while :; do :; done"]))
+        rows.append(["none, but a busy loop of the lowest priority on each core", *measure()])
     print_table(["searches without a pause", "p99 of sends, ms", "block cache, MiB"], [*rows, ["none", *measure()]])
 
 
