@@ -11,6 +11,7 @@
 #define MSG_SWEEP_H
 
 #include "base/why.h"
+#include "msg/sweep_channels.h"
 #include "wire/command.h"
 
 struct msg;
@@ -27,8 +28,16 @@ struct msg_swept {
     bool is_done;           /* the sweep has ended, and this step has no command */
 };
 
-/* Borrows msg. window: MSG_SWEEP_WINDOW, or fewer rows for a test; at least 1. */
-struct msg_sweep *msg_sweep_new(struct msg *msg, uint32_t slot, uint32_t window);
+/* What a complete sweep leaves for the next one, if no other sweep and no install has changed the slot in between. */
+struct msg_sweep_rest {
+    uint64_t index;              /* the channels that have lost a message after this log index, and */
+    struct sweep_channels again; /* these, where rows wait for a purge or for the end of a hold */
+};
+
+/* Borrows msg. window: MSG_SWEEP_WINDOW, or fewer rows for a test; at least 1. rest NULL: examines all channels. */
+struct msg_sweep *msg_sweep_new(struct msg *msg, uint32_t slot, uint32_t window, const struct msg_sweep_rest *rest);
+/* Returns what an ended sweep leaves, which the caller frees. */
+struct msg_sweep_rest *msg_sweep_copy_rest(const struct msg_sweep *sweep);
 void msg_sweep_free(struct msg_sweep *sweep); /* NULL is allowed */
 /* Makes one step. Until msg_sweep_confirm is called, the next step reads the rows of the same command again.
  * Errors: ERR_CORRUPT  the index of users or a slot value cannot be read; ERR_DISK_FAILED.

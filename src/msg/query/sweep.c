@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The sweep (msg/sweep.h): builds the DROP_SENDERS commands for the users who have no message left in a channel.
- * sweep_window.c loads the user rows, and each channel passes three stages:
+ * It first finds in the delete log which channels have lost a message since the last sweep. sweep_window.c loads their
+ * user rows, and each of them passes three stages:
  *
  * 1. Choose the candidates: the rows that a command could mark or remove. Most rows are decided without reading any
  *    other message than the user's first one.
@@ -36,6 +37,8 @@ struct swept_channel {
 struct msg_sweep {
     struct msg *msg; /* borrowed */
     uint32_t slot;
+    bool has_read_deletes;
+    struct msg_sweep_rest rest; /* until has_read_deletes, `index` is how far the delete log has been read */
     struct sweep_window window;
     struct swept_channel current;
     struct bytes users[DROP_SENDERS_MAX]; /* of the last command; they point into the candidates */
@@ -80,6 +83,40 @@ static void end_channel(struct swept_channel *channel)
     map_free(channel->unseen_candidates, NULL);
     buf_done(&channel->id);
     *channel = (struct swept_channel){0};
+}
+
+/* ---- the channels ----------------------------------------------------------------------------- */
+
+/* Reads the next records of the delete log, and lets the window take the rows of their channels. If the log cannot say
+ * which channels have lost a message, it takes those of all. */
+static enum err read_deletes(struct step *step)
+{
+    struct msg_sweep *sweep = step->sweep;
+    struct sweep_channels *channels = &sweep->window.channels;
+    const struct view *view = &step->view;
+    if (step->state.floor.index > sweep->rest.index)
+        channels->has_all = true;
+
+    struct store_iter *iter = store_iter_delete_log(view->store, view->snapshot, view->slot, /* channel */ NULL,
+                                                    sweep->rest.index + 1, UINT64_MAX);
+    for (; !channels->has_all && step->work < STEP_WORK && store_iter_next(iter); step->work++) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        sweep->rest.index = record->log_index;
+        if (record->channel.id.len == 0) /* a FORGET may have ended between the records and the user rows */
+            channels->has_all = true;
+        else if (!delete_is_edit(&record->origin))
+            sweep_channels_add(channels, record->channel);
+    }
+    enum err err = store_iter_done(iter);
+    if (err == ERR_CORRUPT)
+        channels->has_all = step->ret->has_damage = true;
+
+    sweep->has_read_deletes = channels->has_all || step->work < STEP_WORK;
+    if (sweep->has_read_deletes) {
+        sweep->rest.index = view->applied.index;
+        step->ret->is_done = !channels->has_all && !channels->has_any;
+    }
+    return err == ERR_CORRUPT ? OK : err;
 }
 
 /* ---- stage 1: the candidates ------------------------------------------------------------------ */
@@ -147,6 +184,7 @@ static enum err choose_candidates(struct step *step)
         if (sender->row.is_idle && !has_removable_index) {
             err = senders_find_removable(view_rows(&step->view), &step->state, &removable_index);
             has_removable_index = true;
+            sweep_channels_add(&sweep->rest.again, sender->channel);
             step->work += LOOKUP_WORK;
         }
 
@@ -229,7 +267,8 @@ static enum err build_drop_command(struct step *step)
     }
 
     step->ret->command = (struct command_drop_senders){view->channel, view->last_seq, sweep->users, users_count};
-    step->work = STEP_WORK; /* ends the step, which can return only one command */
+    sweep_channels_add(&sweep->rest.again, view->channel); /* to remove the marked rows, or to repeat the command */
+    step->work = STEP_WORK;                                /* ends the step, which can return only one command */
     channel->unconfirmed_count = visited_count;
 
     /* If all were skipped, the owner has nothing to submit or to confirm. Remove the visited candidates now. */
@@ -265,6 +304,8 @@ static enum err examine_channel(struct step *step)
      * legal hold covers it. */
     channel->is_left_out =
         !view->exists || view->row.deleted_count == 0 || holds_covering(&step->holds, view->channel) != NULL;
+    if (channel->is_left_out && view->exists && view->row.deleted_count > 0)
+        sweep_channels_add(&step->sweep->rest.again, view->channel);
     if (channel->is_left_out)
         return OK;
 
@@ -325,7 +366,7 @@ static enum err examine_window(struct step *step)
     return OK;
 }
 
-/* Does one step of the sweep: examines channels whose user rows are already in memory. */
+/* Does one step of the sweep: reads the delete log, or examines channels whose user rows are already in memory. */
 static enum err examine_in_snapshot(struct msg_sweep *sweep, struct msg_swept *ret)
 {
     struct step step = {.sweep = sweep, .ret = ret};
@@ -340,7 +381,7 @@ static enum err examine_in_snapshot(struct msg_sweep *sweep, struct msg_swept *r
     if (err == OK)
         err = view_read_holds(&step.view, &arena, &step.holds, /* why */ NULL);
     if (err == OK)
-        err = examine_window(&step);
+        err = sweep->has_read_deletes ? examine_window(&step) : read_deletes(&step);
 
     arena_done(&arena);
     view_close(&step.view);
@@ -355,19 +396,27 @@ enum err msg_sweep_step(struct msg_sweep *sweep, struct msg_swept *ret, struct w
      * command. */
     sweep->current.unconfirmed_count = 0;
 
-    enum err err = sweep->window.is_filled ? examine_in_snapshot(sweep, ret)
-                                           : window_fill(&sweep->window, sweep->msg->store, sweep->slot, STEP_WORK);
+    bool must_fill = sweep->has_read_deletes && !sweep->window.is_filled;
+    enum err err = must_fill ? window_fill(&sweep->window, sweep->msg->store, sweep->slot, STEP_WORK)
+                             : examine_in_snapshot(sweep, ret);
     return err == OK ? OK : why_set(why, err, "cannot read the senders of slot %u", sweep->slot);
 }
 
-struct msg_sweep *msg_sweep_new(struct msg *msg, uint32_t slot, uint32_t window)
+struct msg_sweep *msg_sweep_new(struct msg *msg, uint32_t slot, uint32_t window, const struct msg_sweep_rest *rest)
 {
     assert(window >= 1);
     struct msg_sweep *sweep = alloc_zero(sizeof(*sweep));
     sweep->msg = msg;
     sweep->slot = slot;
     sweep->window.rows_max = window;
+    sweep->window.channels = rest != NULL ? rest->again : (struct sweep_channels){.has_all = true};
+    sweep->rest.index = rest != NULL ? rest->index : 0;
     return sweep;
+}
+
+struct msg_sweep_rest *msg_sweep_copy_rest(const struct msg_sweep *sweep)
+{
+    return alloc_copy(&sweep->rest, sizeof(sweep->rest));
 }
 
 void msg_sweep_free(struct msg_sweep *sweep)

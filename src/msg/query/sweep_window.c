@@ -116,7 +116,8 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
     while (count < limit && store_iter_next(iter)) {
         struct window_row row = {.channel = store_iter_channel(iter)};
         row.row = *store_iter_user_channel_row(iter, &row.from_uid); /* also sets row.from_uid */
-        add_if_in_window(window, &row);
+        if (sweep_channels_has(&window->channels, row.channel))
+            add_if_in_window(window, &row);
         count++;
 
         /* The next call continues after the last row of this one. */

@@ -4,6 +4,7 @@
 #ifndef MSG_QUERY_SWEEP_WINDOW_H
 #define MSG_QUERY_SWEEP_WINDOW_H
 
+#include "msg/sweep_channels.h"
 #include "store/store.h"
 
 /* A copy of a user row. The names are in the same allocation; release it with free. */
@@ -14,10 +15,11 @@ struct window_row {
     uint8_t names[];
 };
 
-/* Initialize it with zeros, and set rows_max. */
+/* Initialize it with zeros, and set `channels` and rows_max. */
 struct sweep_window {
-    uint32_t rows_max;        /* at least 1. It grows if the slot has many rows */
-    struct window_row **heap; /* owned, with the rows; the highest row is first */
+    struct sweep_channels channels; /* it takes only their rows */
+    uint32_t rows_max;              /* at least 1. It grows if the slot has many rows */
+    struct window_row **heap;       /* owned, with the rows; the highest row is first */
     uint32_t count, capacity;
     struct window_row
         *previous_highest;        /* owned; the highest row of the previous window. NULL: this is the first one */

@@ -3,7 +3,7 @@
  * for their user rows, and proposes the DROP_SENDERS commands that remove them (msg/apply/senders.c).
  *
  * Time is divided into periods of erasure.deadline, and a slot is swept once in each. A sweep that is interrupted
- * begins again.
+ * begins again. The first sweep of a term examines all channels, and later ones only what the one before has left.
  *
  * A DROP_SENDERS command contains names, and is stored in the Raft log. Suppose that a sweep reads a name, and a
  * DELETE_JOB or FORGET entry then erases that name. The sweep's command would write the name to disk again, while the
@@ -29,14 +29,17 @@ struct swept_slot {
     /* The periods are shifted by a random time, so that the slots are not due together, and a node that restarts at the
      * same time each day does not always miss the same one. */
     uint64_t period_shift;
-    uint64_t period;           /* in which the last complete sweep began, or in which this node started */
-    raft_index swept_at_index; /* the applied index when that sweep began; 0: no sweep, or it has met damage */
+    uint64_t period;             /* in which the last complete sweep began, or in which this node started */
+    raft_index swept_at_index;   /* the applied index when that sweep began; 0: no sweep, or it has met damage */
+    struct msg_sweep_rest *rest; /* owned; what that sweep has left. NULL: all */
+    raft_term term;              /* of that sweep */
 };
 
 struct sender_sweep {
     struct swept_slot *slots; /* owned */
-    bool has_periods;         /* `period_shift` and `period` are set */
-    slot_id slot;             /* of the current sweep, or of the last one */
+    uint32_t slots_count;
+    bool has_periods; /* `period_shift` and `period` are set */
+    slot_id slot;     /* of the current sweep, or of the last one */
 
     struct msg_sweep *search;         /* owned; NULL: no sweep is running */
     raft_term term;                   /* in which it began */
@@ -86,14 +89,16 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
     raft_status(group->raft, &status);
 
     sweep->slot = group->slot;
-    sweep->search = msg_sweep_new(group->node->msg, group->slot, MSG_SWEEP_WINDOW);
     sweep->term = raft_current_term(group->raft);
+    const struct msg_sweep_rest *rest = slot->term == sweep->term ? slot->rest : NULL;
+    sweep->search = msg_sweep_new(group->node->msg, group->slot, MSG_SWEEP_WINDOW, rest);
 
     /* The slot is due again when both the period and its applied index have changed, so note their current values.
      * step_done copies them to sweep->slots only at the end, so that an interrupted sweep does not count. */
     sweep->slot_when_done = (struct swept_slot){.period_shift = slot->period_shift,
                                                 .period = current_period(group->node, slot),
-                                                .swept_at_index = group->applied};
+                                                .swept_at_index = group->applied,
+                                                .term = sweep->term};
     sweep->awaited_index = 0;
     sweep->proposed_since_wait = 0;
 
@@ -211,7 +216,10 @@ static void step_done(struct node_background_task *task)
     /* Record a finished sweep as done for this period. Do the same for a failed sweep, which would otherwise begin
      * again at once. An unfinished sweep gets its next step from sender_sweep_turn. */
     if (sweep->err != OK || sweep->found.is_done) {
+        free(sweep->slots[sweep->slot].rest);
         sweep->slots[sweep->slot] = sweep->slot_when_done;
+        if (sweep->slot_when_done.swept_at_index != 0)
+            sweep->slots[sweep->slot].rest = msg_sweep_copy_rest(sweep->search);
         end_sweep(sweep);
         begin_next_due_sweep(task->node, sweep);
     } else if (sweep->found.command.users_count > 0 && can_continue(sweep, group)) {
@@ -243,6 +251,7 @@ struct sender_sweep *sender_sweep_new(uint32_t slots)
 {
     struct sender_sweep *sweep = alloc_zero(sizeof(*sweep));
     sweep->slots = alloc_array(slots, sizeof(*sweep->slots));
+    sweep->slots_count = slots;
     sweep->task = (struct node_background_task){
         .worker = NODE_BACKGROUND_CATCHUP, .run = step_run, .done = step_done, .forget = step_forget};
     return sweep;
@@ -251,6 +260,8 @@ struct sender_sweep *sender_sweep_new(uint32_t slots)
 void sender_sweep_free(struct sender_sweep *sweep)
 {
     end_sweep(sweep);
+    for (uint32_t i = 0; i < sweep->slots_count; i++)
+        free(sweep->slots[i].rest);
     free(sweep->slots);
     free(sweep);
 }

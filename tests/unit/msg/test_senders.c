@@ -103,22 +103,32 @@ struct swept {
     bool has_damage;
 };
 
-/* Runs a sweep to its end, and applies its commands. */
-static struct swept sweep(struct rig *rig, uint32_t window)
+/* Runs a sweep to its end. It begins with *rest, and replaces that. */
+static struct swept sweep_on(struct rig *rig, uint32_t window, struct msg_sweep_rest **rest, bool loses_commands)
 {
-    struct msg_sweep *steps = msg_sweep_new(rig->msg, room_slot(), window);
+    struct msg_sweep *steps = msg_sweep_new(rig->msg, room_slot(), window, *rest);
     struct swept ret = {0};
     for (struct msg_swept step = {0}; !step.is_done; ret.steps++) {
         rig_flush(rig);
         ck_assert_ok(msg_sweep_step(steps, &step, why));
         ret.has_damage |= step.has_damage;
         ret.names += step.command.users_count;
-        if (step.command.users_count > 0) {
+        if (step.command.users_count > 0 && !loses_commands)
             apply(rig, (struct command){COMMAND_DROP_SENDERS, .drop_senders = step.command});
-            msg_sweep_confirm(steps);
-        }
+        msg_sweep_confirm(steps);
     }
+    free(*rest);
+    *rest = msg_sweep_copy_rest(steps);
     msg_sweep_free(steps);
+    return ret;
+}
+
+/* Runs a sweep of all channels, and applies its commands. */
+static struct swept sweep(struct rig *rig, uint32_t window)
+{
+    struct msg_sweep_rest *rest = NULL;
+    struct swept ret = sweep_on(rig, window, &rest, /* loses_commands */ false);
+    free(rest);
     return ret;
 }
 
@@ -418,7 +428,7 @@ START_TEST(a_repeated_step_leaves_out_who_is_erased_or_back)
     rig_flush(&rig);
 
     /* A step names Ann, Bob and Cay. Its command is lost. */
-    struct msg_sweep *steps = msg_sweep_new(rig.msg, room_slot(), WINDOW);
+    struct msg_sweep *steps = msg_sweep_new(rig.msg, room_slot(), WINDOW, /* rest */ NULL);
     struct msg_swept step = {0};
     while (step.command.users_count == 0)
         ck_assert_ok(msg_sweep_step(steps, &step, why));
@@ -600,15 +610,74 @@ START_TEST(a_large_slot_is_swept_in_steps)
 }
 END_TEST
 
+START_TEST(a_later_sweep_finds_what_one_of_all_channels_finds)
+{
+    enum { ROUNDS = 1500 };
+    static const char *const users[] = {"ann", "bob", "cay", "dee"};
+    struct rig rig = {0};
+    struct rng rng = rng_of(147);
+    struct msg_sweep_rest *rest = NULL;
+    char channels[CHANNELS][32];
+    uint64_t last_seqs[CHANNELS] = {0}, revision = 0, names = 0;
+    uint32_t number = 0;
+    rig_open_memory(&rig);
+    for (uint32_t i = 0; i < CHANNELS; i++)
+        snprintf(channels[i], sizeof(channels[i]), "%s", rig_next_channel(&rig, room_slot(), "c", &number));
+
+    for (uint32_t round = 0; round < ROUNDS; round++) {
+        uint64_t at = rng_below(&rng, CHANNELS), kind = rng_below(&rng, 20);
+        if (kind < 8 || last_seqs[at] == 0) {
+            last_seqs[at] = rig_append(&rig, channels[at], message_from("x", users[rng_below(&rng, 4)], NULL)).seq;
+        } else if (kind < 12) {
+            rig_delete(&rig, channels[at], 1, 1 + rng_below(&rng, last_seqs[at]));
+        } else if (kind == 12) {
+            purge_all(&rig);
+        } else if (kind == 13) {
+            raise_floor(&rig, rig.index[room_slot()]);
+        } else if (kind == 14 || (kind == 15 && revision % 2 == 1)) {
+            revision++;
+            set_hold(&rig, revision, revision % 2 == 1 ? PLACED : LIFTED);
+        } else {
+            struct msg_sweep_rest *none = NULL;
+            uint32_t wanted = sweep_on(&rig, WINDOW, &none, /* loses_commands */ true).names;
+            ck_assert_uint_eq(sweep_on(&rig, WINDOW, &rest, rng_below(&rng, 4) == 0).names, wanted);
+            names += wanted;
+            free(none);
+        }
+    }
+    ck_assert_uint_gt(names, 50);
+    free(rest);
+    end(&rig);
+}
+END_TEST
+
+START_TEST(a_sweep_reads_no_user_row_if_no_message_is_lost)
+{
+    struct rig rig = {0};
+    struct msg_sweep_rest *rest = NULL;
+    begin(&rig);
+    purge_all(&rig);
+    for (int i = 0; i < 3; i++) /* marks Ann's row, removes it, and sees that it is gone */
+        sweep_on(&rig, WINDOW, &rest, /* loses_commands */ false);
+    ck_assert_int_eq(state_of(&rig, "ann"), NONE);
+
+    send_as(&rig, "cay");
+    ck_assert_uint_eq(sweep_on(&rig, WINDOW, &rest, /* loses_commands */ false).steps, 1);
+    free(rest);
+    end(&rig);
+}
+END_TEST
+
 Suite *suite_senders(void)
 {
-    return UNIT_SUITE("senders", 300, a_row_is_marked_and_then_removed, a_row_waits_for_the_purge_of_a_dropped_record,
-                      a_row_waits_until_its_deletes_are_purged, a_row_waits_for_records_without_a_name,
-                      a_message_after_the_plan_prevents_the_mark, too_many_messages_after_the_plan_prevent_the_mark,
-                      a_message_clears_the_mark, a_message_after_the_removal_writes_a_new_row, a_hold_keeps_the_row,
-                      a_name_in_the_channel_id_keeps_the_row, a_delta_has_marks_and_removals,
-                      a_repeated_step_leaves_out_who_is_erased_or_back,
-                      a_damaged_message_keeps_all_senders_of_its_channel,
-                      a_lost_message_keeps_all_senders_of_its_channel,
-                      a_sweep_finds_exactly_the_departed_with_any_window, a_large_slot_is_swept_in_steps);
+    return UNIT_SUITE(
+        "senders", 300, a_row_is_marked_and_then_removed, a_row_waits_for_the_purge_of_a_dropped_record,
+        a_row_waits_until_its_deletes_are_purged, a_row_waits_for_records_without_a_name,
+        a_message_after_the_plan_prevents_the_mark, too_many_messages_after_the_plan_prevent_the_mark,
+        a_message_clears_the_mark, a_message_after_the_removal_writes_a_new_row, a_hold_keeps_the_row,
+        a_name_in_the_channel_id_keeps_the_row, a_delta_has_marks_and_removals,
+        a_repeated_step_leaves_out_who_is_erased_or_back, a_damaged_message_keeps_all_senders_of_its_channel,
+        a_lost_message_keeps_all_senders_of_its_channel, a_later_sweep_finds_what_one_of_all_channels_finds,
+        a_sweep_reads_no_user_row_if_no_message_is_lost, a_sweep_finds_exactly_the_departed_with_any_window,
+        a_large_slot_is_swept_in_steps);
 }
