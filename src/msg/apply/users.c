@@ -231,6 +231,18 @@ static void set_just_handled(struct msg *msg, const struct head *head, struct by
     msg->handled_user = from_uid;
 }
 
+/* Returns the sender's bit in head->senders[word]. pair_hash would not do, because its key changes. */
+static uint64_t sender_bit(const struct msg *msg, struct bytes from_uid, int word)
+{
+    return 1ull << (hash64_of(from_uid, msg->ids_key) >> 6 * word) % 64;
+}
+
+static bool may_have_row(const struct msg *msg, const struct head *head, struct bytes from_uid)
+{
+    return !head->knows_senders || ((head->senders[0] & sender_bit(msg, from_uid, 0)) != 0 &&
+                                    (head->senders[1] & sender_bit(msg, from_uid, 1)) != 0);
+}
+
 enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid,
                       struct why *why)
 {
@@ -259,7 +271,7 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
         return err;
 
     struct row_user_channel row = {0};
-    if (absent_has(msg, hash))
+    if (!may_have_row(msg, head, from_uid) || absent_has(msg, hash))
         err = ERR_NOT_FOUND;
     else
         err = store_get_user_channel(msg->store, msg->snapshot, slot->id, from_uid, head->channel, &row);
@@ -275,7 +287,7 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     return OK;
 }
 
-void user_update_row(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid, uint64_t seq,
+void user_update_row(struct msg *msg, struct slot *slot, struct head *head, struct bytes from_uid, uint64_t seq,
                      uint64_t index)
 {
     if (from_uid.len == 0 || was_just_handled(msg, head, from_uid))
@@ -307,6 +319,8 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
     else
         known->row = (struct row_user_channel){.first_seq = seq};
 
+    head->senders[0] |= sender_bit(msg, from_uid, 0);
+    head->senders[1] |= sender_bit(msg, from_uid, 1);
     absent_remove(msg, hash);
     assert_in_tests(!absent_has(msg, hash));
     known->exists = true;

@@ -21,7 +21,7 @@ MUST_USE enum err user_look_up(struct msg *msg, struct slot *slot, const struct 
 /* Records in the index of users that from_uid has written in the channel of `head`. The entry at log index `index` has
  * just stored the user's message `seq`. Usually the user row exists already, and nothing is written.
  * Call user_look_up first: this function uses only the caches, and does not read the store. */
-void user_update_row(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid, uint64_t seq,
+void user_update_row(struct msg *msg, struct slot *slot, struct head *head, struct bytes from_uid, uint64_t seq,
                      uint64_t index);
 bool user_is_blocked(const struct slot *slot, struct bytes from_uid);
 /* Notes that a job runs, so that new messages of its users write their rows again. Call it in the order in which the
