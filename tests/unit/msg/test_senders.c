@@ -651,6 +651,40 @@ START_TEST(a_later_sweep_finds_what_one_of_all_channels_finds)
 }
 END_TEST
 
+/* Ann's last message goes after a first sweep. The record of that delete is hard to find. */
+START_TEST(a_later_sweep_misses_no_delete)
+{
+    enum { WITHOUT_NAME, AFTER_MANY, DAMAGED, CASES, MORE_THAN_A_STEP = 4100, ANY_BIT = 13 };
+    for (int kind = 0; kind < CASES; kind++) {
+        struct rig rig = {0};
+        struct msg_sweep_rest *rest = NULL;
+        char other[32];
+        rig_open_memory(&rig);
+        snprintf(other, sizeof(other), "%s", rig_next_channel(&rig, room_slot(), "c", &(uint32_t){0}));
+        send_as(&rig, "ann");
+        sweep_on(&rig, WINDOW, &rest, /* loses_commands */ false);
+
+        for (uint64_t seq = 1; kind == AFTER_MANY && seq <= MORE_THAN_A_STEP; seq++) {
+            rig_append(&rig, other, message_from("x", "", NULL));
+            rig_delete(&rig, other, seq, seq);
+        }
+        rig_delete(&rig, room, ANNS_SEQ, ANNS_SEQ);
+        if (kind == WITHOUT_NAME)
+            apply(&rig, (struct command){COMMAND_FORGET, .forget = {channel_of(room), .planned_at = UINT64_MAX,
+                                                                    .has_more_users = true}});
+        rig_sync(&rig);
+        if (kind == DAMAGED)
+            ck_assert(memdisk_flip(rig.disk, STORE_DELETE_LOG, /* row */ 0, ANY_BIT));
+
+        struct swept swept = sweep_on(&rig, WINDOW, &rest, /* loses_commands */ true);
+        ck_assert_uint_eq(swept.names, 1);
+        ck_assert(swept.has_damage == (kind == DAMAGED));
+        free(rest);
+        rig_close(&rig);
+    }
+}
+END_TEST
+
 START_TEST(a_sweep_reads_no_user_row_if_no_message_is_lost)
 {
     struct rig rig = {0};
@@ -678,6 +712,6 @@ Suite *suite_senders(void)
         a_name_in_the_channel_id_keeps_the_row, a_delta_has_marks_and_removals,
         a_repeated_step_leaves_out_who_is_erased_or_back, a_damaged_message_keeps_all_senders_of_its_channel,
         a_lost_message_keeps_all_senders_of_its_channel, a_later_sweep_finds_what_one_of_all_channels_finds,
-        a_sweep_reads_no_user_row_if_no_message_is_lost, a_sweep_finds_exactly_the_departed_with_any_window,
-        a_large_slot_is_swept_in_steps);
+        a_later_sweep_misses_no_delete, a_sweep_reads_no_user_row_if_no_message_is_lost,
+        a_sweep_finds_exactly_the_departed_with_any_window, a_large_slot_is_swept_in_steps);
 }
