@@ -72,7 +72,7 @@ def test_the_result_is_the_cluster_without_the_mistake():
                     for seq in range(start, end + 1):
                         messages.pop(seq, None)
 
-        returned = {seq: one for seq, one in right.items() if saved[seq] == one and one[0] != "ann"}
+        returned = {seq: one for seq, one in right.items() if saved[seq] == one}
         cluster += export_of(channel, real, 8)
         backup += export_of(channel, saved, 8)
         for line in export_of(channel, returned | real, 8):
@@ -80,7 +80,7 @@ def test_the_result_is_the_cluster_without_the_mistake():
             wanted.append(line | {"recovered": True} if is_back else line)
 
     texts = {"cluster": cluster, "backup": backup, "delete_log": log, "mistake": mistake}
-    code, out, err = merge(erased_users="ann\r\n", **{name: text_of(items) for name, items in texts.items()})
+    code, out, err = merge(**{name: text_of(items) for name, items in texts.items()})
     equal(code, 0, err)
     equal(list(map(json.loads, out.splitlines())), wanted)
 
@@ -89,7 +89,6 @@ def test_bad_input_is_refused():
     record = text_of([record_of("a", 1, 1)])
     good = {"cluster": text_of([HOLE]), "backup": text_of([MESSAGE]), "delete_log": record, "mistake": record}
     equal(merge(**good)[0], 0)
-    equal(merge(erased_users="", **good)[0], 0)
     for wrong, error in (
         ({"delete_log": ""}, "lacks the delete"),
         ({"delete_log": record + record[:-5]}, "is cut"),
@@ -112,25 +111,6 @@ def test_the_settings_of_the_cluster_pass():
     backup = text_of([{"block": {"from_uid": "lifted"}}, MESSAGE])
     code, out, err = merge(cluster=text_of([*settings, HOLE]), backup=backup, delete_log=record, mistake=record)
     equal((code, list(map(json.loads, out.splitlines()))), (0, [*settings, MESSAGE | {"recovered": True}]), err)
-
-
-def test_no_editor_hides_an_erased_user():
-    """a name that matches nothing by mistake would bring the user's messages back"""
-    record = text_of([record_of("a", 1, 1)])
-    good = {"cluster": text_of([HOLE]), "backup": text_of([MESSAGE]), "delete_log": record, "mistake": record}
-    for users, error in (
-        ("\ufeffbob\r\n", "0 of 1"),
-        ("ann\n\n\ufeffbob", "0 of 1"),
-        ("bob \n", "0 of 1"),
-        ("bob\t\n", "control character"),
-        ("ann\rbob\r", "0 of 1"),
-        *((f"ann\n{name}\n", "line 2 has an invisible") for name in ("bob\xa0", "\u200bbob", '"bob"', "'bob'")),
-        ("b\0o\0b\0", "control character"),  # UTF-16
-    ):
-        code, out, err = merge(erased_users=users, **good)
-        check(code == 1 and error in err and "payload" not in out, f"{users!r}: {code} {err}")
-    code, _, err = merge(erased_users="\nBob\n", **good)
-    check(code == 0 and "NOTHING MATCHED: line 2" in err, err)
 
 
 def test_files_as_editors_save_them():
