@@ -52,7 +52,7 @@ MUTATED := $(sort $(shell sed -n 's/^in //p' $(MUTANT_FILES)))
 COMPILED_AGAIN := $(MUTATED) $(shell grep -rlE --include='*.c' 'FAILPOINT|failpoint_start|assert_in_tests' src cmd)
 else ifneq ($(filter address%,$(SANITIZE)),)
 PLAIN := $(patsubst %$(SUFFIX),%,$(BUILD))
-COMPILED_AGAIN := src/% cmd/% tests/bench/% tests/unit/msg/main.c
+COMPILED_AGAIN := src/% cmd/% tests/bench/%
 endif
 object_of = $(if $(filter $(COMPILED_AGAIN),$(1)),$(BUILD)$(if $(filter $(MUTATED),$(1)),/mutated),$(PLAIN))/$(1:.c=.o)
 objects_of = $(foreach source,$(1),$(call object_of,$(source)))

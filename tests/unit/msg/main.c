@@ -16,22 +16,13 @@ Suite *suite_page(void);
 Suite *suite_history(void);
 Suite *suite_delta(void);
 Suite *suite_install(void);
-Suite *suite_install_speed(void);
 Suite *suite_threads(void);
-Suite *suite_speed(void);
 Suite *suite_remote(void);
 Suite *suite_marks(void);
 Suite *suite_search(void);
 Suite *suite_senders(void);
 Suite *suite_work(void);
 
-/* Measurements say nothing with sanitizers. */
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-#define MEASUREMENTS
-#else
-#define MEASUREMENTS , suite_install_speed, suite_speed
-#endif
-
 UNIT_MAIN(suite_aged, suite_append, suite_cache, suite_delete, suite_dedup, suite_edit, suite_expiry, suite_feed,
           suite_forget, suite_jobs, suite_page, suite_history, suite_delta, suite_install, suite_threads, suite_remote,
-          suite_original, suite_marks, suite_search, suite_senders, suite_work MEASUREMENTS)
+          suite_original, suite_marks, suite_search, suite_senders, suite_work)

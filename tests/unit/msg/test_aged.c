@@ -7,6 +7,7 @@
 
 #include "msg/jobs.h"
 #include "msg/retention.h"
+#include "store/internal.h"
 #include "unit.h"
 
 Suite *suite_aged(void);
@@ -451,11 +452,54 @@ START_TEST(a_requested_delete_below_the_floor_is_still_read)
 }
 END_TEST
 
+static const struct engine_ops *real_ops;
+static uint32_t message_iters;
+
+static struct engine_iter *counting_iter_new(struct engine *engine, const struct engine_snapshot *snapshot,
+                                             enum store_family family, struct bytes lower, struct bytes upper,
+                                             bool is_scan)
+{
+    message_iters += family == STORE_MESSAGES;
+    return real_ops->iter_new(engine, snapshot, family, lower, upper, is_scan);
+}
+
+/* Returns how many iterators of messages it takes to read the state of the room, with empty caches. */
+static uint32_t message_iters_of_room(void)
+{
+    rig_flush(&rig);
+    rig_reopen(&rig);
+    real_ops = rig.store->engine->ops;
+    struct engine_ops ops = *real_ops;
+    ops.iter_new = counting_iter_new;
+    rig.store->engine->ops = &ops;
+
+    struct msg_channel channel;
+    message_iters = 0;
+    ck_assert_ok(msg_get_channel(rig.msg, channel_of("room"), (struct hiding){0}, &rig.arena, &channel, why));
+    rig.store->engine->ops = real_ops;
+    return message_iters;
+}
+
+/* RocksDB would search for the last message through the removed rows of all channels before this one, in spite of the
+ * iterator's bounds. The store in memory does not, so this test counts the iterators instead of their steps. */
+START_TEST(a_deleted_channel_does_not_cost_by_the_number_of_others)
+{
+    rig = (struct rig){0};
+    rig_open_memory(&rig);
+    rig_fill(&rig, "room", LIVE);
+    ck_assert_uint_gt(message_iters_of_room(), 0);
+    rig_delete(&rig, "room", 1, LIVE);
+    ck_assert_uint_eq(message_iters_of_room(), 0);
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_aged(void)
 {
     return UNIT_SUITE("aged", 60, no_read_or_write_passes_the_deleted_rows,
                       a_deleted_seq_leads_to_the_first_record_that_has_it, forget_continues_where_it_has_stopped,
                       forget_begins_again_after_a_delete, a_scan_reads_ttls_only_where_there_are_some,
                       a_job_reads_no_other_job, no_read_of_the_delete_log_passes_the_removed_records,
-                      a_requested_delete_below_the_floor_is_still_read);
+                      a_requested_delete_below_the_floor_is_still_read,
+                      a_deleted_channel_does_not_cost_by_the_number_of_others);
 }

@@ -1347,6 +1347,23 @@ START_TEST(estimates_are_near_what_is_sent)
 }
 END_TEST
 
+START_TEST(delta_costs_what_was_missed)
+{
+    enum { MESSAGES = 1000, MISSED = MESSAGES / 100, PAYLOAD_BYTES = 800, BYTES_PER_MILLE_MAX = 15 };
+    char *text = text_of_length(PAYLOAD_BYTES);
+    struct pair pair;
+    pair_open(&pair, ANY_SEED, STORES_IN_MEMORY);
+    for (int i = 0; i < MESSAGES; i++)
+        append_numbered(&pair, ROOM, text, i, i < MESSAGES - MISSED ? TO_BOTH : TO_LEADER);
+
+    uint64_t delta_bytes = bytes_of_install(&pair, room_slot(), MSG_INSTALL_DELTA, follower_index(&pair));
+    uint64_t full_bytes = bytes_of_install(&pair, room_slot(), MSG_INSTALL_FULL, WITHOUT_BASE);
+    ck_assert_uint_le(delta_bytes * 1000, full_bytes * BYTES_PER_MILLE_MAX);
+    free(text);
+    pair_close(&pair);
+}
+END_TEST
+
 START_TEST(the_estimate_of_a_delta_leaves_out_deleted_messages)
 {
     enum { MISSED = 100, KEPT_AT_EACH_END = 10, PAYLOAD_BYTES = 800 };
@@ -1436,7 +1453,7 @@ Suite *suite_install(void)
         the_sender_reports_each_failed_read, damaged_rows_are_not_sent,
         a_delta_stops_if_the_row_of_its_channel_goes_bad, a_failed_read_after_damage_has_a_reason,
         damage_is_not_skipped_if_the_deleted_ranges_are_unreadable, estimates_are_near_what_is_sent,
-        the_estimate_of_a_delta_leaves_out_deleted_messages,
+        delta_costs_what_was_missed, the_estimate_of_a_delta_leaves_out_deleted_messages,
         the_estimate_of_a_delta_counts_a_changed_channel_without_new_messages,
         an_estimate_reports_damage_where_the_new_messages_begin);
 

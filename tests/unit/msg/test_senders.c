@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "msg/apply/senders.h"
 #include "msg/sweep.h"
@@ -577,13 +576,10 @@ static void fill_from(struct rig *rig, const char *channel, uint32_t count, uint
     }
 }
 
-/* SWEEP_SENDERS=100000 gives a slot with a million user rows, and a room with a million messages. */
 START_TEST(a_large_slot_is_swept_in_steps)
 {
-    enum { USUAL_DEPARTED = 2000, REGULARS = 100, ROWS_PER_DEPARTED = 10 };
-    const char *wanted = getenv("SWEEP_SENDERS");
-    const uint32_t departed = wanted == NULL ? USUAL_DEPARTED : (uint32_t)strtoul(wanted, NULL, 10);
-    const uint32_t rows = ROWS_PER_DEPARTED * departed;
+    enum { REGULARS = 100, ROWS_PER_DEPARTED = 10 };
+    const uint32_t departed = 2000, rows = ROWS_PER_DEPARTED * departed;
     struct rig rig = {0};
     rig_open_rocks(&rig);
 
@@ -599,10 +595,7 @@ START_TEST(a_large_slot_is_swept_in_steps)
 
     /* The first sweep marks the rows, and the second removes them. */
     for (int round = 0; round < 2; round++) {
-        clock_t began = clock();
         struct swept swept = sweep(&rig, /* window */ departed / 2);
-        printf("a sweep of %u user rows: %u steps, %.2f s of processor time\n", rows, swept.steps,
-               (double)(clock() - began) / CLOCKS_PER_SEC);
         ck_assert_uint_eq(swept.names, departed);
     }
     ck_assert_int_eq(state_of(&rig, "user-0"), NONE);
