@@ -119,8 +119,6 @@ static int run_import(struct import *import)
     if (import_is_dry_run(import))
         import->blocked_users = ctl_get_blocked_users(import->ctl);
 
-    import->server_knows_marks = ctl_knows_marks(import->ctl);
-
     /* With --channel there is only one channel, and so only one worker could have lines. */
     start_workers(import, import->fixed_channel != NULL ? 1 : import->ctl->flags.connections);
     import_read_all(import);

@@ -178,11 +178,10 @@ struct import {
     struct map *targets;                              /* owned; type and id -> struct import_target */
     struct import_target *first_target, *last_target; /* all targets, in the order of the input */
     const struct ctl_channel *fixed_channel;          /* the channel given by --channel, or NULL */
-    bool server_knows_marks;
-    struct map *blocked_users;                 /* owned; in a dry run, the blocked users */
-    size_t waiting_bytes;                      /* the memory of the waiting lines of all targets */
-    struct deferred_settings marks;            /* of erasures; not sent yet */
-    struct deferred_settings cluster_settings; /* retention rules and blocked users */
+    struct map *blocked_users;                        /* owned; in a dry run, the blocked users */
+    size_t waiting_bytes;                             /* the memory of the waiting lines of all targets */
+    struct deferred_settings marks;                   /* of erasures; not sent yet */
+    struct deferred_settings cluster_settings;        /* retention rules and blocked users */
     struct {
         uint64_t *lines; /* owned; the failed lines whose channel is unknown */
         uint32_t count, capacity;

@@ -98,8 +98,6 @@ static bool is_omitted_from_request(const struct import *import, const struct im
 {
     if (words_has("message_id adjust_timestamp", member->key))
         return true;
-    if (words_has("recovered", member->key))
-        return !import->server_knows_marks;
     if (words_has("client_msg_no", member->key))
         return member->kind == JVALUE_STRING && member->string.len == 0;
     if (words_has("timestamp", member->key))
@@ -116,8 +114,7 @@ static void write_original_channel(struct import *import, const struct jvalue *l
 {
     uint64_t type = client_json_u64(line, "channel_type", UINT64_MAX);
     const struct channel channel = {(uint8_t)type, client_json_text_of(jvalue_find(line, "channel_id"))};
-    if (import->fixed_channel == NULL || !import->server_knows_marks || type > UINT8_MAX ||
-        channel_check(channel, /* why */ NULL) != OK)
+    if (import->fixed_channel == NULL || type > UINT8_MAX || channel_check(channel, /* why */ NULL) != OK)
         return;
     jwrite_member_u64(out, "original_channel_type", type);
     jwrite_member_string(out, "original_channel_id", channel.id);

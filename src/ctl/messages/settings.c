@@ -122,15 +122,6 @@ int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied)
     return code;
 }
 
-bool ctl_knows_marks(struct ctl *ctl)
-{
-    json_t *reply = NULL;
-    int status = ctl_get_quietly(ctl, "/version", &reply);
-    bool is_first_release = status == 200 && jtree_get_u64(reply, "feature_level", 0) == 1;
-    json_decref(reply);
-    return !is_first_release;
-}
-
 bool ctl_has_marks(struct ctl *ctl)
 {
     json_t *page = NULL;
@@ -160,7 +151,7 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out)
 {
     struct buf path = BUF_INIT;
     json_t *page = NULL, *rules = NULL;
-    int code = ctl_knows_marks(ctl) ? export_marks(ctl, out) : CTL_OK;
+    int code = export_marks(ctl, out);
 
     while (code == CTL_OK && free_page_and_find_next(blocks_path, &page, &path)) {
         code = ctl_get(ctl, buf_string(&path), &page);

@@ -19,8 +19,6 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out);
  * *ret_is_denied and succeeds. */
 int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied);
 
-/* Returns false only if the server is of 0.1.0, which has no marks of erasures. Thread: main. */
-bool ctl_knows_marks(struct ctl *ctl);
 /* Returns whether the cluster has marks, and the token may see that. Thread: main. */
 bool ctl_has_marks(struct ctl *ctl);
 
