@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "net/inner.h"
+#include "wire/level.h"
 #include "wire/limits.h"
 
 enum { SHOWN_ADDRESS_MAX_BYTES = 80, SHOWN_CLUSTER_ID_MAX_BYTES = 64 }; /* a refusal quotes no more than this */
@@ -116,6 +117,14 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
         (void)why_set(why, ERR_WRONG_FORMAT,
                       "node %s has protocol versions %u to %u, node %s has %d to %d: upgrade one version at a time",
                       sender, hello->version_min, hello->version_max, self, WIRE_VERSION_MIN, WIRE_VERSION_MAX);
+        return net_count_refusal(net, NET_REFUSAL_VERSION, ERR_WRONG_FORMAT);
+    }
+
+    /* This also holds while the cluster is at level 1, because the calls between nodes have the forms of level 2. */
+    if (hello->feature_level < WIRE_LEVEL_2) {
+        (void)why_set(why, ERR_WRONG_FORMAT,
+                      "node %s has version 0.1, which is too old for node %s: upgrade all nodes to 0.2.0 first", sender,
+                      self);
         return net_count_refusal(net, NET_REFUSAL_VERSION, ERR_WRONG_FORMAT);
     }
 

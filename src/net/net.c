@@ -13,6 +13,7 @@
 #include "sys/account.h"
 #include "sys/clock.h"
 #include "sys/random.h"
+#include "wire/level.h"
 #include "wire/limits.h"
 #include "wire/members.h"
 
@@ -22,7 +23,7 @@ void net_options_init(struct net_options *options)
 {
     *options = (struct net_options){
         .cluster_id = "",
-        .feature_level = 1,
+        .feature_level = WIRE_FEATURE_LEVEL,
         .listen = "",
         .peer_address = "",
         .http_address = "",

@@ -8,6 +8,7 @@
 
 #include "base/alloc.h"
 #include "net/inner.h"
+#include "wire/level.h"
 #include "wire/limits.h"
 
 _Static_assert((int)NET_CLUSTER_ID_MAX_BYTES == (int)WIRE_CLUSTER_ID_MAX_BYTES, "as in a HELLO");
@@ -96,6 +97,7 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
             return err;
     }
 
+    bool speaks = hello_common_version(hello) != 0 && hello->feature_level >= WIRE_LEVEL_2;
     probe->answer = (struct net_answer){.node = hello->node,
                                         .incarnation = hello->incarnation,
                                         .feature_level = hello->feature_level,
@@ -104,7 +106,7 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
                                         .standing = hello->standing,
                                         .part = hello->part,
                                         .refusal = reply.err,
-                                        .speaks = hello_common_version(hello) != 0};
+                                        .speaks = speaks};
     memcpy(probe->answer.name, hello->name, NAME_SIZE);
     copy_truncated(probe->answer.cluster_id, sizeof(probe->answer.cluster_id), hello->cluster_id);
     copy_truncated(probe->answer.zone, sizeof(probe->answer.zone), hello->zone);

@@ -573,7 +573,7 @@ void raw_hello_fill(struct hello *hello, node_id id, node_id to)
         .incarnation = 1000 + id,
         .boot = 7,
         .nonce = {1, 2, 3, (uint8_t)id},
-        .feature_level = 1,
+        .feature_level = 2,
         .slot_count = RIG_SLOTS,
         .cluster_id = bytes_of_string("test-cluster"),
         .identity = {.id = {7}},

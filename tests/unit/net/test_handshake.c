@@ -46,6 +46,10 @@ static void change_version(struct hello *hello)
 {
     hello->version_min = hello->version_max = 99;
 }
+static void change_level(struct hello *hello)
+{
+    hello->feature_level = 1;
+}
 static void change_cluster(struct hello *hello)
 {
     hello->cluster_id = bytes_of_string("another");
@@ -114,6 +118,7 @@ static void change_nonce(struct hello *hello)
 
 static const struct refusal refusals[] = {
     {NET_REFUSAL_VERSION, ERR_WRONG_FORMAT, "upgrade one version", change_version},
+    {NET_REFUSAL_VERSION, ERR_WRONG_FORMAT, "upgrade all nodes to 0.2.0 first", change_level},
     {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "belongs to cluster 'another'", change_cluster},
     {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "has data of the cluster 0700000000010000, since", change_identity},
     {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "a restore has put node", change_to_relative},
@@ -741,6 +746,20 @@ static struct probing probe(struct rig *rig, const char *address)
     return probing;
 }
 
+START_TEST(a_probe_finds_no_common_protocol_with_level_1)
+{
+    static struct rig rigs[2];
+    rig_init(&rigs[0], 1);
+    rig_init(&rigs[1], 2);
+    rigs[1].options.feature_level = 1;
+    rig_start(&rigs[0]);
+    rig_start(&rigs[1]);
+    struct probing found = probe(&rigs[0], rigs[1].address);
+    ck_assert(found.is_answered && !found.answer.speaks);
+    rig_stop_all(rigs, 2);
+}
+END_TEST
+
 START_TEST(a_probe_finds_out_who_listens)
 {
     static struct rig rigs[3];
@@ -1026,7 +1045,8 @@ Suite *suite_handshake(void)
         a_node_does_not_connect_to_itself, a_restarted_node_connects_again, a_copied_data_directory_is_refused,
         removed_members_are_disconnected, a_newer_member_is_accepted, a_stranger_has_a_place_only_while_it_is_connected,
         only_small_requests_of_a_stranger_are_read, start_reports_invalid_options,
-        a_probe_leaves_the_link_of_its_sender_alone, a_probe_finds_out_who_listens, a_probe_of_a_silent_address_ends,
+        a_probe_leaves_the_link_of_its_sender_alone, a_probe_finds_out_who_listens,
+        a_probe_finds_no_common_protocol_with_level_1, a_probe_of_a_silent_address_ends,
         a_peer_whose_name_fails_is_called_back, a_peer_whose_old_address_is_taken_is_called_back,
         a_member_at_the_address_of_another_is_no_replacement, a_successor_counts_only_at_the_address_of_a_member,
         a_peer_that_has_closed_is_not_blamed_for_its_account);
