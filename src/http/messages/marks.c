@@ -74,8 +74,6 @@ void marks_run(struct request *req)
     struct hash128 first = {0};
     if (read_first_id(req, &first, &why) != OK) {
         reply_problem(req, why.err, &why);
-    } else if (!node_level_is_reached(http_node(req->http), WIRE_LEVEL_2)) {
-        reply_page(req, (struct marks){0});
     } else {
         request_ask(req, MSG_QUERY_MARKS)->first_mark = first;
         request_prepare_read(req, &req->call, /* slot */ 0, NODE_LINEARIZABLE);

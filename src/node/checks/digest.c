@@ -615,17 +615,6 @@ static bool repair_if_quarantined(struct group *group, struct member_record *rec
     return true;
 }
 
-/* Whether the member has told Raft that it has applied the index. */
-static bool has_applied(const struct group *group, node_id peer, raft_index index)
-{
-    struct raft_status status;
-    raft_status(group->raft, &status);
-    for (uint32_t i = 0; i < status.peers_count; i++)
-        if (status.peers[i].peer == peer)
-            return status.peers[i].applied >= index;
-    return false;
-}
-
 static void receive_answer(struct group *group, node_id from, const struct wire_digest *received)
 {
     struct node *node = group->node;
@@ -646,10 +635,7 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     if (!is_for[ROUND_NEWEST] && !is_for[ROUND_HELD])
         return;
     const struct row_applied *asked = &comparison->asked[is_for[ROUND_HELD] ? ROUND_HELD : ROUND_NEWEST];
-
-    /* A follower of 0.1.0 says "unknown" while it is applying the index, and may still answer afterwards. */
-    bool may_answer_later = received->verdict == DIGEST_UNKNOWN && !has_applied(group, from, received->index);
-    if (is_for[ROUND_HELD] && !may_answer_later)
+    if (is_for[ROUND_HELD])
         record->is_awaited = false;
 
     if (received->verdict == DIGEST_UNKNOWN) {

@@ -4,7 +4,6 @@
 
 #include "node/calls/calls.h"
 #include "node/state/node_state.h"
-#include "wire/level.h"
 
 enum { ANSWER_MS = 30000 }; /* calls/query.c turns to another node much sooner */
 
@@ -71,7 +70,7 @@ void witness_ask(struct witness *witness, struct group *group, const struct msg_
     fields_keep(&witness->arena, selection_fields(&query->selection));
     query->next.id = arena_copy(&witness->arena, query->next.id);
     query->limit = 1;
-    if (forgets && node_level_is_reached(node, WIRE_LEVEL_2))
+    if (forgets)
         query->wants = MSG_SELECTED_LEFTOVERS;
 
     struct node_call *call = &witness->call;

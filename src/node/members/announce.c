@@ -21,7 +21,6 @@
 #include "node/calls/calls.h"
 #include "node/erasure/erasure.h"
 #include "node/members/state.h"
-#include "wire/level.h"
 #include "wire/limits.h"
 
 enum {
@@ -194,7 +193,7 @@ static bool may_report_purge(const struct node *node, const struct members_row *
 {
     const struct membership *membership = node->membership;
     bool has_lost_address = table_find_successor(&membership->table, row) != NULL && !node_peer_is_up(node, row->id);
-    if (row->feature_level < WIRE_LEVEL_2 || has_lost_address) /* the level is 0 if it has never connected */
+    if (row->feature_level == 0 || has_lost_address) /* the level is 0 if it has never connected */
         return false;
 
     /* A new leader has not asked yet, so the time counts from its election at the earliest. */

@@ -3,11 +3,10 @@
 #include "node/time/late.h"
 
 #include "node/state/node_state.h"
-#include "wire/level.h"
 
 uint64_t late_send_time(const struct node *node)
 {
-    return node_level_is_reached(node, WIRE_LEVEL_2) ? node->world.wall_ms(node->world.arg) : 0;
+    return node->world.wall_ms(node->world.arg);
 }
 
 bool late_has_expired(const struct node *node, node_id from, uint64_t sent_ms)

@@ -6,7 +6,7 @@
 
 #include "node/node.h"
 
-/* Returns the date for a request that is sent now. It is 0 below feature level 2, where requests have no date. */
+/* Returns the date for a request that is sent now. */
 uint64_t late_send_time(const struct node *node);
 /* Whether the node `from` has dated a request more than NODE_LATE_MS ago. False if sent_ms is 0. */
 bool late_has_expired(const struct node *node, node_id from, uint64_t sent_ms);

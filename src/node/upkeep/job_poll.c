@@ -20,7 +20,6 @@
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
 #include "node/upkeep/state.h"
-#include "wire/level.h"
 
 enum {
     CALL_MS = 5000,             /* the time limit of one read */
@@ -170,13 +169,12 @@ static void ask_slot(struct job_poll *poll)
     struct node *node = poll->node;
 
     const struct copies_progress copies = copies_get_progress(node, poll->asked_slot);
-    poll->query = (struct msg_query){
-        .kind = MSG_QUERY_DELETE_JOBS,
-        .jobs = {.slot = poll->asked_slot,
-                 .list = MSG_JOBS_AWAITED,
-                 .has_released_index = copies.released_index != UINT64_MAX && node_level_is_reached(node, WIRE_LEVEL_2),
-                 .released_index = copies.released_index,
-                 .below = poll->next_page}};
+    poll->query = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
+                                     .jobs = {.slot = poll->asked_slot,
+                                              .list = MSG_JOBS_AWAITED,
+                                              .has_released_index = copies.released_index != UINT64_MAX,
+                                              .released_index = copies.released_index,
+                                              .below = poll->next_page}};
     poll->call =
         (struct node_call){.kind = NODE_CALL_READ,
                            .slot = poll->asked_slot,
