@@ -5,6 +5,7 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 
 #include "store/engine.h"
 #include "store/internal.h"
@@ -107,6 +108,68 @@ START_TEST(pages_are_consistent_during_writes)
 }
 END_TEST
 
+/* ---- ids that are found while entries are applied ----------------------------------------------- */
+enum { IDS = 1500 }; /* several blocks of id hashes */
+
+struct id_reader {
+    struct shared *shared;
+    atomic_uint *sent; /* the messages 1 to this seq can be read. Each has its seq as its id */
+    struct rng rng;
+};
+
+static void *find_ids(void *arg)
+{
+    struct id_reader *reader = arg;
+    struct arena arena;
+    arena_init(&arena);
+
+    while (!atomic_load(&reader->shared->stop)) {
+        unsigned seq = 1 + (unsigned)rng_below(&reader->rng, atomic_load(reader->sent));
+        char id[16];
+        struct bytes name = bytes_of(id, (size_t)snprintf(id, sizeof(id), "%u", seq));
+        struct msg_query query = {.channel = channel_of(ROOM), .names = &name, .names_count = 1};
+        struct msg_page page;
+        arena_clear(&arena);
+        ck_assert_ok(msg_find_client_msg_no(reader->shared->msg, &query, &arena, &page, why));
+        ck_assert_uint_eq(page.messages_count, 1);
+        ck_assert_uint_eq(page.messages[0].seq, seq);
+        atomic_fetch_add_explicit(&reader->shared->pages, 1, memory_order_relaxed);
+    }
+
+    arena_done(&arena);
+    return NULL;
+}
+
+START_TEST(ids_are_found_during_writes)
+{
+    enum { FINDS_MIN = 200 };
+    struct rig rig = {.flush_each = true};
+    rig_open_memory(&rig);
+    (void)rig_append(&rig, ROOM, message_of("text", "1"));
+    atomic_uint sent = 1;
+    struct shared shared = {.msg = rig.msg};
+    struct id_reader readers[READERS];
+    pthread_t threads[READERS];
+    for (unsigned i = 0; i < READERS; i++) {
+        readers[i] = (struct id_reader){&shared, &sent, rng_of(i + 1)};
+        ck_assert_int_eq(pthread_create(&threads[i], NULL, find_ids, &readers[i]), 0);
+    }
+
+    for (unsigned seq = 2; seq <= IDS; seq++) {
+        char id[16];
+        snprintf(id, sizeof(id), "%u", seq);
+        ck_assert_uint_eq(rig_append(&rig, ROOM, message_of("text", id)).seq, seq);
+        atomic_store(&sent, seq);
+    }
+
+    unit_wait_for(atomic_load(&shared.pages) >= FINDS_MIN);
+    atomic_store(&shared.stop, true);
+    for (int i = 0; i < READERS; i++)
+        pthread_join(threads[i], NULL);
+    rig_close(&rig);
+}
+END_TEST
+
 /* ---- entries that are applied while a command is checked ---------------------------------------- */
 static struct rig *racing; /* NULL: no entry is applied */
 static const struct engine_ops *memory_ops;
@@ -166,5 +229,6 @@ END_TEST
 
 Suite *suite_threads(void)
 {
-    return UNIT_SUITE("threads", 120, pages_are_consistent_during_writes, a_command_is_checked_in_a_single_state);
+    return UNIT_SUITE("threads", 120, pages_are_consistent_during_writes, ids_are_found_during_writes,
+                      a_command_is_checked_in_a_single_state);
 }
