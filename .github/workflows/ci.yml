@@ -17,7 +17,7 @@ jobs:
       - uses: actions/setup-go@v7
         with: { go-version: "1.27", cache: false }
       - run: echo "GO_FOLDER=$(go env GOROOT)" >>"$GITHUB_ENV"
-      - run: make platform-check SUITE=${{ matrix.suite }} WITH=ci GOALS="test test-all test-again deb-lint"
+      - run: make platform-check SUITE=${{ matrix.suite }} WITH=ci GOALS="test test-all deb-lint"
   libraries:
     strategy:
       fail-fast: false

@@ -1,5 +1,5 @@
-# The tests that are too long for each change. A developer runs a job with its command, after `scripts/install-deps`
-# with its groups. `make lint` fails if a test is neither here nor in CI.
+# The parts of `make release-check`, side by side, and the coverage. A developer runs a job with its command, after
+# `scripts/install-deps` with its groups.
 name: Nightly
 on:
   schedule:
@@ -32,12 +32,12 @@ jobs:
           - { command: make soak-cluster }
           - { command: make soak-sim }
           - { command: make soak-mutants }
-          - { command: make soak-suites, groups: ci go postgresql }
+          - { command: make soak-suites, groups: ci go }
           - { command: make soak-address }
           - { command: make soak-thread }
           # Five minutes for each fuzzer.
           - { command: make fuzz SECONDS=300, groups: fuzz }
-          - { command: make rocksdb rocksdb-check }
+          - { command: make rocksdb rocksdb-check ROCKSDB=release }
           - { command: make deb-check LETHE_NO_SKIP=1, groups: test test-all }
           # The image, Compose and Kubernetes.
           - { command: make docker-check LETHE_NO_SKIP=1, groups: test test-all docker go }

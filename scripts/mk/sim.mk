@@ -50,13 +50,7 @@ sim-rocks: $(BUILD)/sim/sim-node ## run simulated clusters with RocksDB (SEED= N
 
 sim: sim-core sim-node sim-founding ## run simulated clusters (SEED= N=)
 
-# Runs without one safety rule of tests/mutants: all, those of CI, or M="name name".
-.PHONY: mutants mutants-quick mutant-programs
+# Runs without one safety rule of tests/mutants: all, or M="name name".
+.PHONY: mutants
 mutants: ## test that a program without one safety rule fails a test (M= names)
 	$(Q)BUILD=$(BUILD) scripts/mutants -j3 $(M)
-
-mutants-quick:
-	$(Q)BUILD=$(BUILD) scripts/mutants --quick
-
-mutant-programs: failpoints
-	$(Q)BUILD=$(BUILD) scripts/mutants --build

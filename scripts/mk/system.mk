@@ -92,6 +92,11 @@ replies: reference all ## record the replies of the examples in the page of rout
 	$(Q)$(RUN_SUITE).system.guides.replies
 	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/make-reference
 
+.PHONY: threads-check
+threads-check: ## look for data races in nodes that many clients use at once, with the thread sanitizer (T=name)
+	$(Q)$(MAKE) --no-print-directory $(TSAN) $(BUILD)-thread/bin/lethed
+	$(Q)BUILD=$(BUILD)-thread $(PYTHON) -m tests.system.threads.run $(T)
+
 .PHONY: valgrind
 valgrind: $(BUILD)/bin/lethed ## run lethed with a few requests under valgrind
 	$(Q)$(RUN_SUITE).system.valgrind.run

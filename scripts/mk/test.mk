@@ -25,7 +25,7 @@ test-all: export WERROR ?= 1
 # The steps share the machine with each other, and perhaps with other programs. Only a test that hangs needs this long.
 RUN_STEPS = CK_TIMEOUT_MULTIPLIER=10 BUILD=$(BUILD) MAKE="$(MAKE)" scripts/run-tests
 
-.PHONY: test test-all test-again unit-threads
+.PHONY: test test-all unit-threads
 .PHONY: system-programs unit-programs test-programs sanitized-programs threaded-programs
 SIM_PROGRAMS := $(addprefix $(BUILD)/sim/,scenario sim-core sim-node sim-founding)
 system-programs: all $(BUILD)/tools/preload.so $(BUILD)/tools/edit-rows
@@ -34,40 +34,36 @@ test-programs: system-programs unit-programs cluster-tools man $(SIM_PROGRAMS)
 # No test of CI runs these. They are built so that a change cannot break them unnoticed.
 test-programs: $(BUILD)/bin/peer-bench $(BUILD)/bin/bench-raft $(BUILD)/fuzz/seed
 sanitized-programs: unit-programs fuzz-programs fuzz-api-programs $(SIM_PROGRAMS)
-threaded-programs: $(addprefix $(BUILD)/unit/,$(THREADED_MODULES) $(patsubst %/,%,$(dir $(THREADED_SUITES))))
+threaded-programs: $(BUILD)/bin/lethed $(addprefix $(BUILD)/unit/,$(THREADED_MODULES) $(patsubst %/,%,$(dir $(THREADED_SUITES))))
 
-# The tests with running nodes mostly wait. So they begin first, and the unit tests are compiled meanwhile.
-test: ## seven minutes: install what is missing, build, and test units, scenarios, the API, the clients and the requirements
+# What does not fit into five minutes on two cores belongs to test-all.
+test: ## five minutes after the build: install what is missing, build, and test units, scenarios, the clients and the requirements
 	$(Q)scripts/install-deps build test
-	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs" \
-	    --then api-check \
-	    -- requirements-check "clients-check PLACES=fork,loops,cancels,node,go" \
-	    -- "build: -j$(JOBS) unit-programs" "unit ROUNDS=0.2" scenario
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs unit-programs" \
+	    --then "clients-check PLACES=fork,loops,cancels,node,go" \
+	    -- "unit ROUNDS=0.2" \
+	    -- scenario requirements-check
 
-# The first five groups mostly wait, and the others use the processors that are idle meanwhile. Each build folder with a
-# sanitizer belongs to one group. The numbers are small, because more of the same finds little: `make soak` runs more.
+# The first six groups often wait, and the others use the processors that are idle meanwhile. Each build folder with a
+# sanitizer belongs to one group. The same seeds and mutants find little in each run, so `make soak` has most of them.
 test-all: ## 25 minutes: install more tools, and run the tests of CI that `make test` leaves out
 	$(Q)scripts/install-deps build test test-all
-	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: -j$(JOBS) mutant-programs" \
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: -j$(JOBS) failpoints" \
 	    --then cluster \
+	    -- api-check move-check \
 	    -- alerts-check ui-check assistant-check "clients-check PLACES=chromium" readme-check demo-check chat-check \
 	       chat-screens \
 	    -- ops-check proxy-check files-check man-check \
 	    -- guide-check "fuzz-live LIVE_SECONDS=6" formats-check certificates-check install-check valgrind \
-	    -- recovery-check "unit T=$(FULL_DISK_TEST)" "nice: lint" "nice: lint-check" "nice: sim N=300" "nice: sim-rocks N=20" \
+	    -- recovery-check "unit T=$(FULL_DISK_TEST)" "nice: lint" "nice: lint-check" "nice: sim N=100" "nice: sim-rocks N=5" \
+	       "nice: mutants M=changes_trust_log" \
 	    -- "nice: build: $(ASAN) -j$(JOBS) sanitized-programs" fuzz-api "nice: $(ASAN) unit-but-slow ROUNDS=0.2" \
 	       "nice: $(ASAN) fuzz-replay" "nice: $(ASAN) sim N=20" \
-	    -- "nice: mutants-quick"
+	    -- "nice: build: $(TSAN) -j$(JOBS) threaded-programs" threads-check "$(TSAN) unit-threads ROUNDS=0.2"
 
-# With sanitizers, the unit tests of these take minutes. The simulator and fuzz-api run their code with sanitizers too.
+# With sanitizers, the unit tests of these take minutes, so `make soak` has them. The simulator and fuzz-api run their
+# code with sanitizers too.
 SLOW_MODULES := node store msg
-test-again: ## repeat the API tests through a node without a replica and more unit tests with sanitizers; test 30 days and Prosody
-	$(Q)scripts/install-deps build test test-all
-	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: $(ASAN) -j$(JOBS) $(SLOW_MODULES:%=$(BUILD)-address-undefined/unit/%)" \
-	    --then forwarded-check prosody-check -- "year DAYS=30 SEED=1" \
-	    -- "nice: build: $(TSAN) -j$(JOBS) threaded-programs" "$(TSAN) unit-threads ROUNDS=0.2" \
-	    -- $(foreach module,$(SLOW_MODULES),"nice: $(ASAN) unit T=$(module) ROUNDS=0.2")
-
 .PHONY: unit-but-slow
 unit-but-slow: $(addprefix $(BUILD)/unit/,$(filter-out $(SLOW_MODULES),$(UNIT_MODULES)))
 	$(Q)TMPDIR=$(FAST_TMP) scripts/run-programs $$((2 * $(JOBS))) $^

@@ -31,7 +31,7 @@ def programs_of_postgresql(is_newest):
     root = os.path.join(os.environ.get("SERVERS", f"{ROOT}/build/servers"), "postgresql-newest") if is_newest else ""
     if folders := glob.glob(f"{glob.escape(root)}/usr/lib/postgresql/*/bin"):
         return max(folders)
-    raise MissingTool("no PostgreSQL: run scripts/install-deps postgresql postgresql-newest")
+    raise MissingTool("no PostgreSQL: run scripts/install-deps postgresql" + "-newest" * is_newest)
 
 
 @contextlib.contextmanager

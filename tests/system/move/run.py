@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests scripts/move-rooms and docs/guides/move.md with a real PostgreSQL. cases.py and schemas.py have small chats,
-and figures.py large ones. The tests of schemas.py run again with the newest PostgreSQL, and with FULL=1 also
-those of cases.py."""
+and figures.py large ones. With FULL=1, the small chats run again with the newest PostgreSQL."""
 import contextlib
 import functools
 import os
@@ -24,7 +23,7 @@ if __name__ == "__main__":
     runner = Runner(sys.argv[1:])
     tests = tests_in(vars(cases)) | tests_in(vars(schemas)) | tests_in(vars(figures))
     runner.run_all(tests, functools.partial(servers, False))
-    tests = tests_in(vars(schemas), "newest/") | (
-        tests_in(vars(cases), "newest/") if os.environ.get("FULL") == "1" else {}
-    )
-    sys.exit(runner.run_all(tests, functools.partial(servers, True)).finish())
+    if os.environ.get("FULL") == "1":
+        tests = tests_in(vars(schemas), "newest/") | tests_in(vars(cases), "newest/")
+        runner.run_all(tests, functools.partial(servers, True))
+    sys.exit(runner.finish())
