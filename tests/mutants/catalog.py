@@ -13,7 +13,7 @@ import os
 import re
 import sys
 
-Mutant = collections.namedtuple("Mutant", "name module check is_quick rule")
+Mutant = collections.namedtuple("Mutant", "name module check rule")
 # `lines` has pairs of a marker (" " context, "-" old, "+" new) and a text. `where` is FILE:LINE in the catalog.
 Edit = collections.namedtuple("Edit", "source where lines")
 C_TOKEN = re.compile(r"""/\*.*?\*/|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\w+|\S""", re.S)
@@ -31,9 +31,9 @@ def read():
         edit = None
         with open(path, encoding="utf-8") as file:
             for number, line in enumerate(file.read().splitlines(), 1):
-                if found := re.fullmatch(r"mutant (\w+) (\S+) (quick|-) (.+)", line):
-                    name, check, mark, rule = found.groups()
-                    mutants.append(Mutant(name, os.path.basename(path)[:-4], check, mark == "quick", rule))
+                if found := re.fullmatch(r"mutant (\w+) (\S+) (.+)", line):
+                    name, check, rule = found.groups()
+                    mutants.append(Mutant(name, os.path.basename(path)[:-4], check, rule))
                     edit = None
                 elif found := re.fullmatch(r"in (\S+\.c)", line):
                     edit = Edit(found[1], f"{path}:{number}", [])
