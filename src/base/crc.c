@@ -102,6 +102,11 @@ uint32_t crc32c_more(uint32_t crc, struct bytes bytes)
     return crc32c_portable(crc, bytes);
 }
 
+uint32_t crc32c_extend(uint32_t crc, const void *data, size_t len)
+{
+    return crc32c_more(crc, bytes_of(data, len));
+}
+
 uint32_t crc32c(struct bytes bytes)
 {
     return crc32c_more(0, bytes);

@@ -11,6 +11,8 @@ uint32_t crc32c(struct bytes bytes);
 uint32_t crc32c_more(uint32_t crc, struct bytes bytes);
 /* Same as crc32c_more, without special processor instructions. */
 uint32_t crc32c_portable(uint32_t crc, struct bytes bytes);
+/* Same as crc32c_more. The RocksDB of scripts/release-rocksdb declares it too, and calls it in place of its own. */
+uint32_t crc32c_extend(uint32_t crc, const void *data, size_t len);
 uint32_t crc32_ieee(struct bytes bytes);
 
 #endif

@@ -71,6 +71,7 @@ START_TEST(table_and_instruction_agree)
         struct bytes rest = bytes_of(bytes.data + cut, len - cut);
         ck_assert_uint_eq(crc32c_more(first, rest), expected);
         ck_assert_uint_eq(crc32c_portable(first, rest), expected);
+        ck_assert_uint_eq(crc32c_extend(first, rest.data, rest.len), expected);
     }
     free(data);
 }
