@@ -20,8 +20,11 @@ COPY scripts/install-deps scripts/install-deps
 RUN scripts/install-deps build deb
 # `release` compiles the faster RocksDB of the released image.
 ARG ROCKSDB=system
+# With `release`, 1 trains lethed and RocksDB as a release does. Each change of the source then compiles RocksDB twice.
+ARG PROFILED=
 COPY scripts/release-rocksdb scripts/rocksdb_*.tar.gz scripts/
-RUN [ "$ROCKSDB" = system ] || { scripts/install-deps rocksdb && apt-get -q update && scripts/release-rocksdb; }
+RUN [ "$ROCKSDB" = system ] || { scripts/install-deps rocksdb && apt-get -q update; }
+RUN [ "$ROCKSDB" = system ] || [ -n "$PROFILED" ] || scripts/release-rocksdb
 COPY . .
 # `make release` takes its packages from this stage.
 RUN make deb BUILD=build

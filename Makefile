@@ -12,6 +12,7 @@
 #   BUILD=folder              folder for products (default: build, build-release or build-<sanitizer>)
 #   TESTED_ROCKSDB=x.y        build with this version of RocksDB, in order to test it (see src/store/README.md)
 #   ROCKSDB=system|release    the system's RocksDB, or that of `make rocksdb` (default for packages and some benchmarks)
+#   PROFILED=1                install or package the lethed of `make profiled`, as a release does
 #   ROCKSDB_LIBS=flags        link with these in place of the system's -lrocksdb
 #   UTF8PROC_LIBS=flags       likewise for -lutf8proc
 #   T=module                  with `make unit`: only the tests of this module; also module/suite, module/test
@@ -37,6 +38,9 @@ DEB_ROCKSDB := $(or $(ROCKSDB),release)
 ROCKSDB ?= system
 ifeq ($(filter system release,$(ROCKSDB)),)
 $(error ROCKSDB must be system or release)
+endif
+ifneq ($(filter-out 1,$(PROFILED)),)
+$(error PROFILED must be 1 or empty)
 endif
 SUFFIX := $(if $(SANITIZE),-$(subst $(comma),-,$(SANITIZE)))$(if $(FAILPOINTS),-failpoints)$(if $(FEATURE_LEVEL),-level-$(FEATURE_LEVEL))
 BUILD ?= build$(if $(filter release,$(ROCKSDB)),-release)$(SUFFIX)
@@ -136,6 +140,7 @@ ROCKSDB_system := rocksdb
 ROCKSDB_release = $(or $(ROCKSDB_FOLDER),$(error the release build of RocksDB has failed))/rocksdb.pc
 ROCKSDB_FOLDER ?= $(call once,ROCKSDB_FOLDER,$(shell CROSS_COMPILE='$(CROSS_COMPILE)' scripts/release-rocksdb))
 ROCKSDB_VERSION = $(call once,ROCKSDB_VERSION,$(shell $(PKG_CONFIG) --modversion $(ROCKSDB_$(ROCKSDB))))
+ROCKSDB_BUILD := $(ROCKSDB)
 ROCKSDB_LIBS ?= -lrocksdb
 UTF8PROC_LIBS ?= -lutf8proc
 libs = $(patsubst -lrocksdb,$(ROCKSDB_LIBS),$(patsubst -lutf8proc,$(UTF8PROC_LIBS),$(call pkg_config,--libs,$(1)))) \
@@ -179,7 +184,7 @@ endif
 PACKAGE_FLAGS = $(call once,PACKAGE_FLAGS,$(call pkg_config,--cflags,$(MODULES)))
 TEST_PACKAGE_FLAGS = $(call once,TEST_PACKAGE_FLAGS,$(call pkg_config,--cflags,tests))
 flags_with = -std=gnu11 -pthread -g $(1) $(WARN) -D_GNU_SOURCE -DLETHE_VERSION='"$(VERSION)"' \
-             -DLETHE_ROCKSDB_VERSION='"$(ROCKSDB_VERSION)"' -DLETHE_ROCKSDB_BUILD='"$(ROCKSDB)"' \
+             -DLETHE_ROCKSDB_VERSION='"$(ROCKSDB_VERSION)"' -DLETHE_ROCKSDB_BUILD='"$(ROCKSDB_BUILD)"' \
              -iquote src -iquote $(PLAIN)/gen $(PACKAGE_FLAGS) -MMD -MP $(CPPFLAGS) $(CFLAGS)
 CFLAGS_ALL = $(call flags_with,$(BUILD_FLAGS) $(TEST_FLAGS))
 LDFLAGS_ALL = -pthread $(LINK_FLAGS) $(CFLAGS) $(LDFLAGS)

@@ -9,7 +9,7 @@ permissions:
 jobs:
   release:
     runs-on: ubuntu-26.04
-    timeout-minutes: 90
+    timeout-minutes: 180
     env:
       TAG_NAME: ${{ github.ref_name }}
     steps:

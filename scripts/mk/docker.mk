@@ -7,10 +7,11 @@ TAG ?= lethe:$(VERSION)
 REVISION = $(shell git rev-parse --short HEAD 2>/dev/null)
 
 .PHONY: docker docker-check kubernetes-check ops-check
-docker: ## build the container image (BASE= TAG= ROCKSDB=)
+docker: ## build the container image (BASE= TAG= ROCKSDB= PROFILED=1)
 	$(if $(filter lethe-base:%,$(BASE)),$(Q)scripts/base-image $(BASE))
 	$(Q)docker build --build-arg BASE=$(BASE) $(BUILD_BASE:%=--build-arg BUILD_BASE=%) \
-	    --build-arg ROCKSDB=$(ROCKSDB) --build-arg VERSION=$(VERSION) --build-arg REVISION=$(REVISION) -t $(TAG) .
+	    --build-arg ROCKSDB=$(if $(PROFILED),release,$(ROCKSDB)) --build-arg PROFILED=$(PROFILED) \
+	    --build-arg VERSION=$(VERSION) --build-arg REVISION=$(REVISION) -t $(TAG) .
 
 docker-check: $(BUILD)/bin/lethe-bench $(BUILD)/bin/lethectl kubernetes-check ## test the container image, conf/compose and conf/kubernetes; skipped without a container engine
 	$(Q)MAKE="$(MAKE)" scripts/run-tests docker-cluster-check docker-demo-check

@@ -14,6 +14,7 @@ INSTALL_SHARE = $(DESTDIR)$(PREFIX)/share
 INSTALL_CONFIG = $(DESTDIR)$(SYSCONFDIR)/lethe/lethe.yaml
 
 INSTALL_PROGRAMS := lethed lethectl
+DAEMON := $(BUILD)/$(if $(PROFILED),profiled,bin)/lethed
 INSTALL_UNITS := lethed.service lethe-backup@.service lethe-backup@.timer
 # convert-export and move-rooms find these Python packages beside themselves.
 INSTALL_PYTHON := scripts/converter scripts/mover api/clients/python/lethe
@@ -29,7 +30,7 @@ relocate = find $(1)/lethe $(1)/doc/lethe \( -name '*.md' -o -name '*.yml' \) \
            -exec sed -i -E 's,/usr(/share/(doc/)?lethe),$(2)\1,g' {} +
 
 .PHONY: install install-programs uninstall install-check
-install-programs: $(INSTALL_PROGRAMS:%=$(BUILD)/bin/%)
+install-programs: $(DAEMON) $(BUILD)/bin/lethectl
 	$(if $(FAILPOINTS),$(error a build with FAILPOINTS is for tests only))
 	install -d $(INSTALL_BIN)
 	install -m 755 $^ $(INSTALL_BIN)
@@ -121,14 +122,14 @@ DEB_TREE = $(BUILD)/deb/lethe
 define build_deb
 $(Q)cd $(DEB_TREE) && rm -rf debian && cp -R conf/debian debian && echo '$(1)' >VERSION && \
     sed -i '1s/(.*)/($(subst -,~,$(1)))/' debian/changelog && \
-    env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS ROCKSDB=$(DEB_ROCKSDB) $(2) \
+    env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS ROCKSDB=$(DEB_ROCKSDB) PROFILED=$(PROFILED) $(2) \
     ROCKSDB_SOURCE='$(abspath $(ROCKSDB_SOURCE))' \
     DEB_BUILD_OPTIONS="$${DEB_BUILD_OPTIONS:-nocheck terse}" \
     dpkg-buildpackage --build=binary --no-sign --no-pre-clean --check-builddeps $(if $(DEB_BUILD_OPTIONS),,--build-profiles=nocheck)
 endef
 
 .PHONY: deb deb-lint deb-next deb-check
-deb: ## build the Debian package for this system, in $(BUILD)/deb
+deb: ## build the Debian package for this system, in $(BUILD)/deb (PROFILED=1)
 	$(Q)scripts/install-deps build deb $(if $(filter release,$(DEB_ROCKSDB)),rocksdb)
 	$(Q)rm -rf $(BUILD)/deb && mkdir -p $(DEB_TREE)
 	$(Q)cp -R Makefile LICENSE *.md api cmd conf docs scripts src $(wildcard tests) $(DEB_TREE)

@@ -7,7 +7,7 @@ $(BUILD)/man/lethectl.1: $(BUILD)/bin/lethectl
 	$(say) MAN $@
 	$(Q)$(EMULATOR) $< help man >$@
 
-$(BUILD)/man/lethed.8: $(BUILD)/bin/lethed scripts/tools/help-to-man
+$(BUILD)/man/lethed.8: $(DAEMON) scripts/tools/help-to-man
 	@mkdir -p $(@D)
 	$(say) MAN $@
 	$(Q)$(EMULATOR) $< --help | scripts/tools/help-to-man lethed 8 $(VERSION) "server of a Lethe cluster" >$@

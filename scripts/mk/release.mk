@@ -36,7 +36,8 @@ IN_RELEASE_TREE = --no-print-directory -C $(RELEASE_TREE) BUILD=build
 refuse_release = { echo "release: $(1)" >&2; exit 1; }
 
 # The first stage of the Dockerfile builds the package, on Debian 12. The image and the archive for /usr/local have the
-# files of that package, so its debug symbols fit all three.
+# files of that package, so its debug symbols fit all three. No two trainings give the same program, so the image must
+# get that stage from Docker's cache; a test compares them.
 .PHONY: release
 release: ## build and test the source archive, the package, the programs, the image and the clients of the last commit, in $(BUILD)/release
 	$(Q)git diff --quiet HEAD || $(call refuse_release,commit your changes first)
@@ -52,7 +53,7 @@ release: ## build and test the source archive, the package, the programs, the im
 	$(Q)cp $(RELEASE_TREE)/build/clients/* $(RELEASE)
 	$(Q)scripts/base-image lethe-base:bookworm
 	$(Q)docker build --target build --build-arg BASE=lethe-base:bookworm --build-arg ROCKSDB=release \
-	    -t lethe-build $(RELEASE_TREE)
+	    --build-arg PROFILED=1 -t lethe-build $(RELEASE_TREE)
 	$(Q)docker run --rm lethe-build sh -c 'cd build/deb && tar -c lethe_*.deb lethe-dbgsym_*.deb' | tar -x -C $(RELEASE)
 	$(Q)dpkg-deb --extract $(RELEASE)/lethe_*.deb $(RELEASE_TREE)/build/package
 	$(Q)mv $(RELEASE_TREE)/build/package/usr $(PROGRAMS_TREE)
@@ -61,7 +62,23 @@ release: ## build and test the source archive, the package, the programs, the im
 	$(Q)install -D -m 644 -t $(PROGRAMS_TREE)/lib/systemd/system $(INSTALL_UNITS:%=conf/systemd/%)
 	$(Q)$(TAR_GZ) $(RELEASE)/$(RELEASE_PROGRAMS).tar.gz -C $(RELEASE_TREE)/build $(RELEASE_PROGRAMS)
 	$(Q)$(MAKE) $(IN_RELEASE_TREE) BASE=lethe-base:trixie BUILD_BASE=lethe-base:bookworm TAG=lethe:$(VERSION) \
-	    REVISION=$(REVISION) ROCKSDB=release docker
+	    REVISION=$(REVISION) PROFILED=1 docker
 	$(Q)docker save --output $(RELEASE_IMAGE) lethe:$(VERSION) && gzip -n $(RELEASE_IMAGE)
 	$(Q)cd $(RELEASE) && chmod 644 * && files=$$(ls) && sha256sum $$files >SHA256SUMS && cat SHA256SUMS
 	$(Q)$(RUN_SUITE).system.package.release
+	$(Q)$(MAKE) --no-print-directory shipped-check
+
+# The compiler makes other code from a profile, so the suites run again, with the very program of the release. Only the
+# nodes that need failpoints or another version are of other builds.
+.PHONY: shipped-check processor-check
+SHIPPED = $(PROGRAMS_TREE)/bin/lethed
+shipped-check: export LETHED = $(abspath $(SHIPPED))
+shipped-check: ## test the API, the clients, old data and clusters with the lethed of `make release` (SHIPPED= another)
+	$(Q)$(LETHED) --version | grep 'profiled release build' || $(call refuse_release,$(SHIPPED) has no profile)
+	$(Q)scripts/install-deps build test test-all qemu
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs failpoints cluster-tools" \
+	    --then cluster -- api-check processor-check \
+	    -- requirements-check formats-check "clients-check PLACES=fork,loops,cancels,node"
+
+processor-check: $(BUILD)/bin/lethed
+	$(Q)$(RUN_SUITE).system.package.processor

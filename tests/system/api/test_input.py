@@ -9,7 +9,7 @@ import re
 import subprocess
 import sys
 
-from tests.lib import BIN, LETHECTL, PATIENCE, ROOT, Daemon, check, equal
+from tests.lib import LETHECTL, LETHED, PATIENCE, ROOT, Daemon, check, equal
 
 from .lib import Client, lethectl, path_of, seconds_ago, seqs
 from .test_core_files import has_sanitizer
@@ -30,7 +30,7 @@ def ctl(daemon, *words, **more):
 
 
 def lethed(*words, **more):
-    return call(os.path.join(BIN, "lethed"), *words, **more)
+    return call(LETHED, *words, **more)
 
 
 def saved(daemon, name, data):
@@ -170,7 +170,7 @@ def test_saved_configurations(daemon):
     refuses(printed(text.encode("latin-1")), "saved.yaml:2:")
 
     value = saved(daemon, "zone", "\ufeffnorth \r\n".encode())
-    check('"north"' in call("env", "LETHE_NODE_ZONE_FILE=" + value, os.path.join(BIN, "lethed"), "--print-config")[1])
+    check('"north"' in call("env", "LETHE_NODE_ZONE_FILE=" + value, LETHED, "--print-config")[1])
 
 
 def test_saved_tokens(daemon):

@@ -233,6 +233,31 @@ refuses_apt() {
         fake apt-cache "[ ! -e $temp/updated ] || printf '  Installed: (none)\\n  Candidate: $1\\n'" && is_refused "$2"
 }
 
+# with_profile ARGUMENT...: make in an empty build folder.
+with_profile() {
+    MAKEFLAGS='' make BUILD="$temp/profile" "$@" 2>&1
+}
+
+refuses_an_old_profiled_daemon() {
+    daemon=$temp/profile/profiled/lethed
+    with_profile PROFILED=1 DESTDIR="$temp/profile" install-programs | grep "run 'make profiled'" &&
+        install -D /dev/null "$daemon" && with_profile PROFILED=1 "$daemon" && touch -d 2000-01-01 "$daemon" &&
+        with_profile PROFILED=1 DESTDIR="$temp/profile" install-programs | grep "run 'make profiled'" &&
+        [ ! -e "$temp/profile/usr" ]
+}
+
+# Trains one file. Without optimization, its functions have other branches.
+refuses_wrong_counts() {
+    object=$temp/profile/src/base/crc.o
+    set -- CC=gcc WERROR=0 CCACHE_DISABLE=1 --always-make "$object"
+    with_profile PROFILE_STAGE=use "$@" | grep 'Werror=missing-profile' && with_profile PROFILE_STAGE=generate "$@" &&
+        echo 'int main(void) { return 0; }' | gcc -fprofile-generate -o "$temp/train" "$object" -x c - -lz &&
+        "$temp/train" && with_profile PROFILE_STAGE=use "$@" &&
+        with_profile PROFILE_STAGE=use DEBUG=1 "$@" | grep 'Werror=coverage-mismatch'
+}
+
+run "a profiled lethed that is missing or old is not installed" refuses_an_old_profiled_daemon
+run "counts that are missing or do not fit fail the build" refuses_wrong_counts
 run "the build refuses a RocksDB that is not tested" refuses_untested_rocksdb
 run "macOS is refused" refuses_macos
 run "a system without apt and the libraries is refused" refuses_without_apt

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the files in BUILD/release as a user gets them. `make release` builds them, and then runs these tests."""
+import hashlib
 import os
 import pathlib
 import re
 import sys
 import tarfile
+import tempfile
 import zipfile
 
 from tests.lib import BUILD, ROOT, Runner, check, equal, run
@@ -59,7 +61,18 @@ def archives_have_the_licence():
 def the_image_loads():
     equal(docker("load", "-q", "-i", RELEASE / IMAGE, seconds=300), f"Loaded image: lethe:{VERSION}")
     text = docker("run", "--rm", f"lethe:{VERSION}", "--version")
-    check(text.startswith(f"lethed {VERSION} (RocksDB ") and text.endswith(", release build)"), text)
+    check(text.startswith(f"lethed {VERSION} (RocksDB ") and text.endswith(", profiled release build)"), text)
+
+
+def all_have_the_lethed_that_is_tested() -> None:
+    """`make shipped-check` tests the one in the tree of the release."""
+    in_image = docker("run", "--rm", "--entrypoint", "sha256sum", f"lethe:{VERSION}", "/usr/bin/lethed").split()[0]
+    programs = PROGRAMS.removesuffix(".tar.gz")
+    with tempfile.TemporaryDirectory(prefix="lethe-") as folder:
+        run(["dpkg-deb", "--extract", RELEASE / PACKAGE, folder])
+        run(["tar", "-xzf", RELEASE / PROGRAMS, "-C", folder])
+        for top in f"{folder}/usr", f"{folder}/{programs}", f"{BUILD}/release-tree/build/{programs}":
+            equal(hashlib.sha256(pathlib.Path(top, "bin/lethed").read_bytes()).hexdigest(), in_image, top)
 
 
 def the_programs_have_the_notices_of_rocksdb():
@@ -150,6 +163,7 @@ def main():
         files_have_checksums,
         archives_have_the_licence,
         the_image_loads,
+        all_have_the_lethed_that_is_tested,
         the_programs_have_the_notices_of_rocksdb,
         the_installed_guides_have_no_dead_links,
         a_crash_of_the_image_resolves,

@@ -48,7 +48,7 @@ def test_top_level():
 
 def test_libraries():
     """A release contains its RocksDB. test_column_family shows that it writes the store."""
-    is_contained = re.search(r"RocksDB [\d.]+, release build", run([LETHED, "--version"])[1])
+    is_contained = re.search(r"RocksDB [\d.]+, (profiled )?release build", run([LETHED, "--version"])[1])
     require(LIBRARIES, run(["ldd", LETHED])[1] + ("librocksdb" if is_contained else ""), "libraries")
 
 
