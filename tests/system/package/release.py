@@ -155,6 +155,7 @@ readelf -n /usr/bin/lethed && addr2line -fip -e /usr/bin/lethed {" ".join(at for
 """
     text = on_a_new_system("trixie", script)
     check(f"Build ID: {frames[0][1]}" in text and re.search(r"\bmain at \S*cmd/lethed/main\.c:\d+", text), text[-3000:])
+    check(re.search(r"\bserve_until_stop_signal at \S*main\.c:\d+", text), "an inlined function is missing:", text)
 
 
 def main():
