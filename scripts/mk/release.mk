@@ -68,16 +68,20 @@ release: ## build and test the source archive, the package, the programs, the im
 	$(Q)$(RUN_SUITE).system.package.release
 	$(Q)$(MAKE) --no-print-directory shipped-check
 
-# The compiler makes other code from a profile, so the suites run again, with the very program of the release. Only the
-# nodes that need failpoints or another version are of other builds.
+# The compiler makes other code from a profile, so the suites run again, with the very program of the release. These
+# cluster tests need no other build of it, such as that with failpoints.
+SHIPPED_CLUSTER_TESTS := $(LIBRARY_CLUSTER_TESTS),kill_any,catch_up_in_full,table_without_space
 .PHONY: shipped-check processor-check
-SHIPPED = $(PROGRAMS_TREE)/bin/lethed
-shipped-check: export LETHED = $(abspath $(SHIPPED))
-shipped-check: ## test the API, the clients, old data and clusters with the lethed of `make release` (SHIPPED= another)
-	$(Q)$(LETHED) --version | grep 'profiled release build' || $(call refuse_release,$(SHIPPED) has no profile)
+SHIPPED = $(BUILD)/shipped
+shipped-check: export LETHED = $(abspath $(SHIPPED))/usr/bin/lethed
+shipped-check: ## test the API, the clients, old data and clusters with the lethed of `make release` (RELEASE= folder of the packages)
+	$(Q)rm -rf $(SHIPPED) && mkdir -p $(SHIPPED) && dpkg-deb --extract $(RELEASE)/lethe_*.deb $(SHIPPED)
+# addr2line finds the symbols beside the program.
+	$(Q)dpkg-deb --extract $(RELEASE)/lethe-dbgsym_*.deb $(SHIPPED) && mv $(SHIPPED)/usr/lib/debug/.build-id/*/* $(SHIPPED)/usr/bin
+	$(Q)$(LETHED) --version | grep 'profiled release build' || $(call refuse_release,the package in $(RELEASE) has no profile)
 	$(Q)scripts/install-deps build test test-all qemu
-	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs failpoints cluster-tools" \
-	    --then cluster -- api-check processor-check \
+	$(Q)$(RUN_STEPS) "build: -j$(JOBS) system-programs" \
+	    --then "cluster-run ONLY=$(SHIPPED_CLUSTER_TESTS)" -- api-check processor-check \
 	    -- requirements-check formats-check "clients-check PLACES=fork,loops,cancels,node"
 
 processor-check: $(BUILD)/bin/lethed

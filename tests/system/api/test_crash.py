@@ -102,8 +102,11 @@ def test_report_in_json(_daemon):
 
 def test_thread_of_rocksdb(_daemon):
     report = crash_with_messages("rocksdb:", signal.SIGBUS, "text")
-    check_report(report, "rocksdb:", signal.SIGBUS)
-    check(any(frame["file"].startswith("librocksdb") and frame["build_id"] for frame in report[1:]), report)
+    stack = check_report(report, "rocksdb:", signal.SIGBUS)
+    if "librocksdb" in run(["ldd", LETHED])[1]:
+        check(any(frame["file"].startswith("librocksdb") and frame["build_id"] for frame in report[1:]), report)
+    else:  # a package contains it
+        check(re.search(r"rocksdb.*BGThread", stack), stack)
 
 
 def test_subcommand(_daemon):

@@ -65,13 +65,13 @@ def the_image_loads():
 
 
 def all_have_the_lethed_that_is_tested() -> None:
-    """`make shipped-check` tests the one in the tree of the release."""
+    """`make shipped-check` tests the one in the package."""
     in_image = docker("run", "--rm", "--entrypoint", "sha256sum", f"lethe:{VERSION}", "/usr/bin/lethed").split()[0]
     programs = PROGRAMS.removesuffix(".tar.gz")
     with tempfile.TemporaryDirectory(prefix="lethe-") as folder:
         run(["dpkg-deb", "--extract", RELEASE / PACKAGE, folder])
         run(["tar", "-xzf", RELEASE / PROGRAMS, "-C", folder])
-        for top in f"{folder}/usr", f"{folder}/{programs}", f"{BUILD}/release-tree/build/{programs}":
+        for top in f"{folder}/usr", f"{folder}/{programs}":
             equal(hashlib.sha256(pathlib.Path(top, "bin/lethed").read_bytes()).hexdigest(), in_image, top)
 
 
