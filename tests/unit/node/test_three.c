@@ -830,7 +830,9 @@ START_TEST(deletes_and_edits_repeat_no_reads)
         struct world *world = test_world(3, &leader);
         for (int i = 0; i < 300; i++)
             (void)test_send(world, leader, "x");
+        /* With one deleted range, the channel row would say all, and the first delete would read less. */
         (void)test_commit(world, leader, 0, test_delete("c", 2, 2));
+        (void)test_commit(world, leader, 0, test_delete("c", 4, 4));
         world_run(world, 2000);
 
         uint64_t once = reads_for(world, leader, form, &number, /* is_cold */ false);
