@@ -14,7 +14,7 @@ Change it
   make reference    generate the pages for options, lethectl and metrics
 Test it (tests/README.md)
   make test         five minutes after the build: unit tests, scenarios, the clients, the requirements
-  make test-all     25 minutes: all other tests of CI, with more tools
+  make test-all     30 minutes: all other tests of CI, with more tools
   make unit         one kind of tests; also: make scenario, make sim, make cluster,
                     make api-check, make fuzz, make mutants
   make soak         more tests, with new seeds, for three hours; all that a release needs: make release-check

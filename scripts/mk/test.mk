@@ -46,7 +46,7 @@ test: ## five minutes after the build: install what is missing, build, and test 
 
 # The first six groups often wait, and the others use the processors that are idle meanwhile. Each build folder with a
 # sanitizer belongs to one group. The same seeds and mutants find little in each run, so `make soak` has most of them.
-test-all: ## 25 minutes: install more tools, and run the tests of CI that `make test` leaves out
+test-all: ## 30 minutes: install more tools, and run the tests of CI that `make test` leaves out
 	$(Q)scripts/install-deps build test test-all
 	$(Q)$(RUN_STEPS) "build: -j$(JOBS) test-programs" "build: -j$(JOBS) failpoints" \
 	    --then cluster \
