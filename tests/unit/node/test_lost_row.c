@@ -107,6 +107,7 @@ static void erase(struct world *world, enum erasure erasure)
         test_call_done(&call);
         if (has_begun)
             return;
+        world_drop_if(world, NULL, NULL); /* only a repair helps */
         world_run(world, SETTLE_MS);
     }
 }
@@ -252,7 +253,14 @@ START_TEST(the_witness_ignores_a_channel_that_was_emptied_after_the_search)
 }
 END_TEST
 
-/* _i: the kind of erasure, and whether node 1, which loses the row, leads. */
+static bool is_digest(const struct parcel *parcel, void *arg)
+{
+    (void)arg;
+    return parcel->kind == PARCEL_DIGESTS;
+}
+
+/* _i: the kind of erasure, and whether node 1, which loses the row, leads. The replicas are compared only after they
+ * have purged. Otherwise the repair would come first. */
 START_TEST(no_lost_row_makes_a_proof_false)
 {
     enum erasure erasure = _i / 2;
@@ -269,9 +277,12 @@ START_TEST(no_lost_row_makes_a_proof_false)
 
             char what[64];
             (void)snprintf(what, sizeof(what), "family %d, row %u", family, (unsigned)row);
+            world_drop_if(world, is_digest, NULL);
             lose_row(world, 1, family, &key);
             make_leader(world, leader);
             erase(world, erasure);
+            world_run(world, 2 * SETTLE_MS);
+            world_drop_if(world, NULL, NULL);
             expect_true_proof(world, erasure, family == STORE_MESSAGES ? &key : NULL, what);
             world_free(world);
         }
