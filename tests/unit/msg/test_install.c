@@ -1357,6 +1357,7 @@ START_TEST(delta_costs_what_was_missed)
         append_numbered(&pair, ROOM, text, i, i < MESSAGES - MISSED ? TO_BOTH : TO_LEADER);
 
     uint64_t delta_bytes = bytes_of_install(&pair, room_slot(), MSG_INSTALL_DELTA, follower_index(&pair));
+    pair_compare(&pair, room_slot());
     uint64_t full_bytes = bytes_of_install(&pair, room_slot(), MSG_INSTALL_FULL, WITHOUT_BASE);
     ck_assert_uint_le(delta_bytes * 1000, full_bytes * BYTES_PER_MILLE_MAX);
     free(text);
